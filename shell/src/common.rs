@@ -6,6 +6,7 @@ pub mod exit;
 pub mod file_name;
 pub mod host;
 pub mod json_file;
+pub mod node_names;
 pub mod output_file;
 pub mod print;
 pub mod progress;

@@ -37,6 +37,11 @@ pub fn percentage(part: usize, whole: usize) -> String {
     format!("{}.{}%", tenths / 10, tenths % 10)
 }
 
+/// Returns a value as text, which is empty for null and for a column that the row lacks.
+pub(crate) fn text_of(row: &Row, column: &str) -> String {
+    row.find(column).ok().flatten().map(|value| value.plain().to_string()).unwrap_or_default()
+}
+
 /// How results are printed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Format {
@@ -157,7 +162,7 @@ impl Page {
         Self { columns: columns.into(), lines: rows.into_iter().map(line).collect() }
     }
 
-    fn has_siblings(&self) -> bool {
+    pub(crate) fn has_siblings(&self) -> bool {
         self.lines.iter().any(|line| line.sibling.is_some())
     }
 }
@@ -340,6 +345,14 @@ impl Printer {
     pub(crate) fn rows(&self) -> u64 {
         self.rows
     }
+}
+
+/// Makes a row from the name, the type and the value of each column.
+#[cfg(test)]
+pub(crate) fn row_of(cells: &[(&str, CqlType, Value)]) -> Row {
+    let columns = cells.iter().map(|it| Column { name: it.0.to_owned(), kind: Some(it.1.clone()) });
+    let values = cells.iter().map(|(_, kind, value)| Some(value.encode(kind).unwrap().into()));
+    Row::new(columns.collect(), values.collect())
 }
 
 #[cfg(test)]

@@ -5,9 +5,10 @@ use std::net::SocketAddr;
 
 use serde::Deserialize;
 
+use crate::common::node_names::NodeNames;
 use crate::common::print::{Table, harmless_lines, wrapped};
 
-/// The width that the layout fits into, unless the nodes have very long addresses.
+/// The width that the layout fits into, unless the nodes have long addresses or names.
 const WIDTH: usize = 100;
 /// The least width of the column of differing ring partitions.
 const DIFFERING_WIDTH_MIN: usize = 16;
@@ -30,12 +31,12 @@ pub struct Pair {
 
 /// Formats a section for each table, and a summary. With several tables, each pair of replicas gets
 /// one line, which may not have room for all its differing ring partitions.
-pub fn layout(pairs: &[Pair]) -> String {
+pub fn layout(pairs: &[Pair], names: &NodeNames) -> String {
     let is_same_table = |one: &Pair, other: &Pair| one.table() == other.table();
     let tables: Vec<&[Pair]> = pairs.chunk_by(is_same_table).collect();
     let mut text = String::new();
     for pairs in &tables {
-        text.push_str(&section(pairs, tables.len() == 1));
+        text.push_str(&section(pairs, names, tables.len() == 1));
         text.push('\n');
     }
     text + &summary(pairs)
@@ -60,10 +61,11 @@ pub fn summary(pairs: &[Pair]) -> String {
 }
 
 /// Formats the pairs of one table, of which there is at least one.
-fn section(pairs: &[Pair], lists_all: bool) -> String {
+fn section(pairs: &[Pair], names: &NodeNames, lists_all: bool) -> String {
     let port = pairs[0].node.port();
     let has_one_port = pairs.iter().all(|it| it.node.port() == port && it.peer.port() == port);
-    let name = |it: SocketAddr| if has_one_port { it.ip().to_string() } else { it.to_string() };
+    let address = |it: SocketAddr| if has_one_port { it.ip().to_string() } else { it.to_string() };
+    let name = |it: SocketAddr| names.label(&address(it));
     let head = ["replica", "replica", "roots", "last compared", "rows repaired"].map(str::to_owned);
     let cells = |pair: &Pair| {
         let (age, repaired) = (age(pair.compared_seconds), pair.rows_repaired.to_string());
@@ -150,7 +152,8 @@ mod tests {
 
     #[test]
     fn adjacent_ring_partitions_are_shown_as_a_range() {
-        let text = layout(&[pair("t", vec![3, 4, 5, 9]), pair("t", Vec::new())]);
+        let pairs = [pair("t", vec![3, 4, 5, 9]), pair("t", Vec::new())];
+        let text = layout(&pairs, &NodeNames::default());
         let differing = "| differ | 2 min ago     |             7 | 4 of 256: 3-5 9\n";
         assert!(text.starts_with("k.t\n") && text.contains(differing), "{text}");
         assert!(text.ends_with("agree in 1 of 2 replica pairs, differ in 1\n"), "{text}");
@@ -161,7 +164,8 @@ mod tests {
         let failure = Some("the peer refused ".repeat(9));
         let scattered =
             |table| Pair { failure: failure.clone(), ..pair(table, (0..256).step_by(2).collect()) };
-        let (one, several) = (layout(&[scattered("a")]), layout(&[scattered("a"), scattered("b")]));
+        let one = layout(&[scattered("a")], &NodeNames::default());
+        let several = layout(&[scattered("a"), scattered("b")], &NodeNames::default());
         assert!(one.contains(" 254\n") && !one.contains("..."), "{one}");
         assert_eq!(several.matches(" ...\n").count(), 2, "{several}");
         assert!(one.lines().chain(several.lines()).all(|line| line.len() <= WIDTH), "{one}");

@@ -8,7 +8,7 @@ use types::{CqlType, Value};
 use super::statement::{Done, report_metadata};
 use super::{Shell, ShellError};
 use crate::common::clock::now;
-use crate::common::print::{DisplayOptions, Expand, Format, Page, Printer};
+use crate::common::print::{DisplayOptions, Expand, Format, Page, Printer, text_of};
 use crate::common::screen::warn;
 
 /// A terminal's list ends with the page that reaches this many rows.
@@ -43,10 +43,7 @@ impl Shell {
             report_metadata(&answer, &mut self.home);
             for row in &answer.rows {
                 let value = |column: &str| row.find(column).ok().flatten();
-                let text = |column: &str| match value(column) {
-                    Some(Value::Text(text)) => text,
-                    _ => String::new(),
-                };
+                let text = |column: &str| text_of(row, column);
                 let name = [text("keyspace_name") + "." + &text("table_name"), text("key")];
                 let count = if let Some(Value::Int(count)) = value("siblings") { count } else { 0 };
                 if found.get(&name).is_none_or(|(most, _)| count > *most) {

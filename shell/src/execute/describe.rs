@@ -15,7 +15,7 @@ use super::statement::report_metadata;
 use super::{Shell, ShellError};
 use crate::catalog::is_of_the_server;
 use crate::command::{Pattern, SearchTarget, unquoted};
-use crate::common::print::{Format, Page, Printer, harmless_lines};
+use crate::common::print::{Format, Page, Printer, harmless_lines, text_of};
 
 /// The width of name lists if the terminal width is unknown.
 const WIDTH: usize = 80;
@@ -50,8 +50,8 @@ impl Shell {
         let kind = if sought == SearchTarget::Keyspaces { "keyspace" } else { "table" };
         answer.rows.retain(|row| {
             let [keyspace, name] =
-                ["keyspace_name", "name"].map(|column| unquoted(&text(row, column)));
-            text(row, "type") == kind
+                ["keyspace_name", "name"].map(|column| unquoted(&text_of(row, column)));
+            text_of(row, "type") == kind
                 && used.as_ref().is_none_or(|used| *used == keyspace)
                 && pattern.is_of(&keyspace, &name)
         });
@@ -68,7 +68,7 @@ impl Shell {
         let printed = if self.format == Format::Table {
             if look.is_terminal {
                 // The user's objects come first. The sort is stable, so the rest of the order stays.
-                answer.rows.sort_by_key(|row| is_of_the_server(&text(row, "keyspace_name")));
+                answer.rows.sort_by_key(|row| is_of_the_server(&text_of(row, "keyspace_name")));
             }
             let is_of_one = self.session.keyspace().is_some();
             let text = described(answer, columns, is_of_one, look.width.unwrap_or(WIDTH));
@@ -95,15 +95,15 @@ fn described(answer: &Answer, columns: usize, is_of_one: bool, width: usize) -> 
 }
 
 fn element(row: &Row) -> String {
-    format!("\n{}\n", text(row, "create_statement"))
+    format!("\n{}\n", text_of(row, "create_statement"))
 }
 
 fn cluster(row: &Row) -> String {
     let mut description = format!(
         "\nCluster: {}\nPartitioner: {}\nSnitch: {}\n\n",
-        text(row, "cluster"),
-        text(row, "partitioner"),
-        text(row, "snitch"),
+        text_of(row, "cluster"),
+        text_of(row, "partitioner"),
+        text_of(row, "snitch"),
     );
     if let Ok(Some(Value::Map(ranges))) = row.find("range_ownership") {
         description.push_str("Range ownership:\n");
@@ -133,7 +133,7 @@ fn list(rows: &[Row], is_of_one: bool, width: usize) -> String {
             writeln!(description, "Keyspace {keyspace}\n{rule}")
                 .expect("writing to a String cannot fail");
         }
-        let names: Vec<String> = run.iter().map(|row| text(row, "name")).collect();
+        let names: Vec<String> = run.iter().map(|row| text_of(row, "name")).collect();
         description.push_str(&columns(&names, width));
     }
     description.push('\n');
@@ -142,7 +142,7 @@ fn list(rows: &[Row], is_of_one: bool, width: usize) -> String {
 
 /// Returns the keyspace of a list entry, or `None` if the entry is a keyspace.
 fn keyspace_of(row: &Row) -> Option<String> {
-    (text(row, "type") != "keyspace").then(|| text(row, "keyspace_name"))
+    (text_of(row, "type") != "keyspace").then(|| text_of(row, "keyspace_name"))
 }
 
 /// Lays out names top to bottom in columns, using as few lines as the width allows.
@@ -168,13 +168,6 @@ fn columns(names: &[String], width: usize) -> String {
         writeln!(description, "{}", text.trim_end()).expect("writing to a String cannot fail");
     }
     description
-}
-
-fn text(row: &Row, column: &str) -> String {
-    match row.find(column) {
-        Ok(Some(value)) => value.plain().to_string(),
-        _ => String::new(),
-    }
 }
 
 #[cfg(test)]

@@ -9,7 +9,8 @@ use super::show::check_key;
 use super::statement::report_metadata;
 use super::{Shell, ShellError};
 use crate::command::terms;
-use crate::common::print::{Format, Table, harmless_lines};
+use crate::common::node_names::NodeNames;
+use crate::common::print::{Format, Table, harmless_lines, text_of};
 
 /// The width of the layout, in characters.
 const WIDTH: usize = 100;
@@ -48,55 +49,60 @@ impl Shell {
         self.last = Some(command);
         let answer = self.session.execute(Request::from(select.as_str()).idempotent()).await?;
         report_metadata(&answer, &mut self.home);
-        Ok(self.output.data(&layout(&answer.rows))?)
+        Ok(self.output.data(&layout(&answer.rows, self.is_for_people()))?)
     }
 }
 
-fn layout(nodes: &[Row]) -> String {
+/// People get each name beside its address. Scripts get the names in a last column.
+fn layout(nodes: &[Row], is_for_people: bool) -> String {
     let Some(first) = nodes.first() else { return "the row has no replicas\n".to_owned() };
-    let (token, partition) = (text(first, "token"), text(first, "partition"));
-    let mut table = node_table(nodes, usize::MAX);
+    let (token, partition) = (text_of(first, "token"), text_of(first, "partition"));
+    let names = if is_for_people { NodeNames::of(nodes) } else { NodeNames::default() };
+    let has_names = nodes.iter().any(|node| value(node, "name").is_some());
+    let name = (has_names && !is_for_people).then_some("name");
+    let mut table = node_table(nodes, &names, name, usize::MAX);
     if table.lines().any(|line| line.len() > WIDTH) {
-        table = node_table(nodes, 1);
+        table = node_table(nodes, &names, name, 1);
     }
     let mut copies: Vec<Vec<&Row>> = Vec::new();
     for node in nodes {
-        let digest = text(node, "digest");
-        match copies.iter_mut().find(|equal| text(equal[0], "digest") == digest) {
+        let digest = text_of(node, "digest");
+        match copies.iter_mut().find(|equal| text_of(equal[0], "digest") == digest) {
             Some(equal) => equal.push(node),
             None if digest.is_empty() => {}
             None => copies.push(vec![node]),
         }
     }
-    let blocks: String = copies.iter().map(|equal| copy_block(equal)).collect();
+    let blocks: String = copies.iter().map(|equal| copy_block(equal, &names)).collect();
     format!("token {token}, ring partition {partition}\n{table}{blocks}")
 }
 
-fn node_table(nodes: &[Row], hints_per_line: usize) -> String {
-    let name = nodes.iter().any(|node| value(node, "name").is_some()).then_some("name");
+fn node_table(nodes: &[Row], names: &NodeNames, name: Option<&str>, per_line: usize) -> String {
     let mut table =
         Table::new(["node", "role", "state", "copy", "hints for"].into_iter().chain(name));
     for node in nodes {
-        let role = match text(node, "stands_in_for") {
-            absent if absent.is_empty() => text(node, "role"),
+        let role = match text_of(node, "stands_in_for") {
+            absent if absent.is_empty() => text_of(node, "role"),
             absent => format!("stand-in for {absent}"),
         };
         let hints = texts(node, "hints_for");
-        let mut hints = hints.chunks(hints_per_line).map(|names| names.join(", "));
+        let mut hints = hints.chunks(per_line).map(|targets| targets.join(", "));
         let first = hints.next().unwrap_or_default();
-        let cells = [text(node, "node"), role, text(node, "state"), text(node, "copy"), first];
-        table.line(cells.into_iter().chain(name.map(|column| text(node, column))));
-        hints.for_each(|more| table.line(["", "", "", "", &more]));
+        let cells =
+            [text_of(node, "node"), role, text_of(node, "state"), text_of(node, "copy"), first];
+        let cells = cells.map(|cell| names.label(&cell));
+        table.line(cells.into_iter().chain(name.map(|column| text_of(node, column))));
+        hints.for_each(|more| table.line(["", "", "", "", &names.label(&more)]));
     }
     table.text()
 }
 
 /// Describes the copy that all of `nodes` store.
-fn copy_block(nodes: &[&Row]) -> String {
+fn copy_block(nodes: &[&Row], names: &NodeNames) -> String {
     let copy = nodes[0];
-    let names: Vec<_> = nodes.iter().map(|node| text(node, "node")).collect();
+    let names: Vec<_> = nodes.iter().map(|node| names.label(&text_of(node, "node"))).collect();
     let mut lines =
-        vec![(0, format!("stored on {} ({} bytes)", names.join(", "), text(copy, "bytes")))];
+        vec![(0, format!("stored on {} ({} bytes)", names.join(", "), text_of(copy, "bytes")))];
     let vector = texts(copy, "version_vector");
     if !vector.is_empty() {
         lines.push((2, format!("version vector {}", vector.join(" "))));
@@ -141,11 +147,6 @@ fn time(us: i64) -> String {
 
 fn value(row: &Row, column: &str) -> Option<Value> {
     row.find(column).ok()?
-}
-
-/// Returns a value as text, which is empty for null.
-fn text(row: &Row, column: &str) -> String {
-    value(row, column).map(|value| value.plain().to_string()).unwrap_or_default()
 }
 
 fn list(row: &Row, column: &str) -> Vec<Value> {

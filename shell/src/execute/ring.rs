@@ -8,14 +8,12 @@ use types::Value;
 
 use super::statement::report_metadata;
 use super::{Shell, ShellError};
-use crate::common::print::{Format, Table, harmless_lines, percentage};
+use crate::common::node_names::{NodeNames, internode_address};
+use crate::common::print::{Format, Table, harmless_lines, percentage, text_of};
 
 /// The owner of each ring partition, and the nodes that it is moving to.
 const RING: &str = "SELECT partition, end_token, address, port, data_center, rack, state, moves_to \
                     FROM system_views.ring";
-
-/// Names no columns, because earlier releases lack those about the data.
-const NODES: &str = "SELECT * FROM system_views.nodes";
 
 /// One node's part of the ring.
 #[derive(Debug, Default)]
@@ -43,10 +41,9 @@ impl Shell {
         report_metadata(&answer, &mut self.home);
         let mut shares = shares(&answer.rows);
         // A role may be allowed to read only the ring. The shares of the data are then unknown.
-        if let Ok(nodes) = self.session.execute(Request::from(NODES).idempotent()).await {
-            add_data(&mut shares, &nodes.rows);
-        }
-        Ok(self.output.data(&summary(&shares))?)
+        let nodes = self.nodes().await;
+        add_data(&mut shares, &nodes);
+        Ok(self.output.data(&summary(&shares, &NodeNames::of(&nodes)))?)
     }
 
     /// Prints a row for each ring partition.
@@ -58,11 +55,11 @@ impl Shell {
 fn shares(rows: &[Row]) -> BTreeMap<SocketAddr, Share> {
     let mut shares: BTreeMap<SocketAddr, Share> = BTreeMap::new();
     for row in rows {
-        if let Some(address) = address(row) {
+        if let Some(address) = internode_address(row) {
             let share = shares.entry(address).or_default();
-            share.datacenter = text(row, "data_center").unwrap_or_default();
-            share.rack = text(row, "rack").unwrap_or_default();
-            share.state = text(row, "state").unwrap_or_default();
+            share.datacenter = text_of(row, "data_center");
+            share.rack = text_of(row, "rack");
+            share.state = text_of(row, "state");
             share.owned += 1;
         }
         if let Ok(Some(Value::Set(targets))) = row.find("moves_to") {
@@ -76,29 +73,21 @@ fn shares(rows: &[Row]) -> BTreeMap<SocketAddr, Share> {
 
 fn add_data(shares: &mut BTreeMap<SocketAddr, Share>, nodes: &[Row]) {
     for row in nodes {
-        if let Some(share) = address(row).and_then(|address| shares.get_mut(&address)) {
-            share.data = text(row, "data_share").and_then(|part| part.parse().ok());
-            share.rack_warning = text(row, "rack_warning");
+        if let Some(share) = internode_address(row).and_then(|address| shares.get_mut(&address)) {
+            share.data = text_of(row, "data_share").parse().ok();
+            share.rack_warning = Some(text_of(row, "rack_warning")).filter(|it| !it.is_empty());
         }
     }
 }
 
-fn text(row: &Row, column: &str) -> Option<String> {
-    row.find(column).ok().flatten().map(|value| value.plain().to_string())
-}
-
-fn address(row: &Row) -> Option<SocketAddr> {
-    Some(SocketAddr::new(text(row, "address")?.parse().ok()?, text(row, "port")?.parse().ok()?))
-}
-
-fn summary(shares: &BTreeMap<SocketAddr, Share>) -> String {
+fn summary(shares: &BTreeMap<SocketAddr, Share>, names: &NodeNames) -> String {
     let columns =
         ["node", "data_center", "rack", "state", "partitions", "owns", "incoming", "data"];
     let mut table = Table::new(columns);
     for (node, share) in shares {
         let near = shares.values().filter(|other| other.datacenter == share.datacenter);
         table.line([
-            node.to_string().as_str(),
+            names.label(&node.to_string()).as_str(),
             &share.datacenter,
             &share.rack,
             // A node that owns nothing yet appears only as the target of moves.
@@ -122,30 +111,22 @@ fn summary(shares: &BTreeMap<SocketAddr, Share>) -> String {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
-    use driver::Column;
     use types::CqlType;
 
     use super::*;
+    use crate::common::print::row_of;
 
     fn partition(owner: &str, moves_to: &[&str]) -> Row {
         let text = |text: &str| Value::Text(text.to_owned());
         let targets = Value::Set(moves_to.iter().copied().map(text).collect());
-        let cells = [
+        row_of(&[
             ("address", CqlType::Inet, Value::Inet(owner.parse().unwrap())),
             ("port", CqlType::Int, Value::Int(7000)),
             ("data_center", CqlType::Text, text("dc")),
             ("rack", CqlType::Text, text("r")),
             ("state", CqlType::Text, text("up")),
             ("moves_to", CqlType::Set(CqlType::Text.into()), targets),
-        ];
-        let columns: Arc<[Column]> = cells
-            .iter()
-            .map(|(name, kind, _)| Column { name: (*name).to_owned(), kind: Some(kind.clone()) })
-            .collect();
-        let values = cells.iter().map(|(_, kind, value)| Some(value.encode(kind).unwrap().into()));
-        Row::new(columns, values.collect())
+        ])
     }
 
     #[test]
@@ -155,7 +136,7 @@ mod tests {
             partition("10.0.0.1", &[]),
             partition("10.0.0.2", &["10.0.0.10:7000", "10.0.0.1:7000"]),
         ];
-        let text = summary(&shares(&rows));
+        let text = summary(&shares(&rows), &NodeNames::default());
         let expected = [
             " 10.0.0.1:7000  | dc          | r    | up      |          1 | 33.3% |        1 |    -",
             " 10.0.0.2:7000  | dc          | r    | up      |          2 | 66.7% |        0 |    -",

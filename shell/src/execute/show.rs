@@ -7,7 +7,6 @@ use types::{CqlType, Value};
 use super::statement::{Showing, is_invalid, report_metadata};
 use super::{Shell, ShellError};
 use crate::command::{Show, terms, unquoted};
-use crate::common::print::Format;
 
 impl Shell {
     /// Executes a SHOW command.
@@ -58,7 +57,8 @@ impl Shell {
         let answer = self.session.execute(request).await?;
         report_metadata(&answer, &mut self.home);
         let cluster = self.session.cluster_name();
-        let (address, host) = (answer.coordinator.address, answer.coordinator.host);
+        let address = self.node_names().await.label(&answer.coordinator.address.to_string());
+        let host = answer.coordinator.host;
         Ok(self.output.data(&format!("connected to {cluster} at {address} (host id {host})\n"))?)
     }
 
@@ -87,7 +87,7 @@ impl Shell {
             return self.statement(&format!("SELECT {selectors} {row}")).await;
         };
         let row = row_clauses(&table, &found.key, key).map_err(refuse)?;
-        if self.output.is_watched() && matches!(self.format, Format::Table | Format::Vertical) {
+        if self.is_for_people() {
             let text = format!("SELECT *, writedot(), version_vector() {row}");
             match self.statement_as(&text, Showing::Versions).await {
                 // The coordinator may run an earlier release, without these functions.

@@ -7,7 +7,7 @@ use driver::{ExecuteError, Request, Row, ServerErrorKind};
 use serde_json::{Map, Value as Json};
 use types::Value;
 
-use super::statement::report_metadata;
+use super::statement::{Showing, report_metadata};
 use super::{Shell, ShellError};
 use crate::common::print::Format;
 use crate::common::repair_pairs::{Pair, layout};
@@ -36,14 +36,16 @@ impl Shell {
 
     /// Executes SHOW HINTS.
     pub(super) async fn show_hints(&mut self) -> Result<(), ShellError> {
-        let shown = self.statement(CLUSTER_HINTS).await;
+        self.last = Some("SHOW HINTS".to_owned());
+        let shown = self.statement_as(CLUSTER_HINTS, Showing::Nodes).await;
         self.or_of_node(shown, NODE_HINTS).await
     }
 
     /// Executes SHOW INDEXES.
     pub(super) async fn show_indexes(&mut self) -> Result<(), ShellError> {
         let select = format!("SELECT node, {INDEX_COLUMNS} FROM system_views.cluster_indexes");
-        let shown = self.statement(&select).await;
+        self.last = Some("SHOW INDEXES".to_owned());
+        let shown = self.statement_as(&select, Showing::Nodes).await;
         self.or_of_node(shown, &format!("SELECT {INDEX_COLUMNS} FROM system_views.indexes")).await
     }
 
@@ -72,7 +74,8 @@ impl Shell {
         let answer = self.session.execute(Request::from(select).idempotent()).await?;
         report_metadata(&answer, &mut self.home);
         let pairs: Result<Vec<Pair>, _> = answer.rows.iter().map(pair).collect();
-        Ok(self.output.data(&layout(&pairs.map_err(std::io::Error::from)?))?)
+        let text = layout(&pairs.map_err(std::io::Error::from)?, &self.node_names().await);
+        Ok(self.output.data(&text)?)
     }
 
     /// Runs `select` on a per-node view if the cluster-wide view was refused.

@@ -4,7 +4,7 @@ use std::num::NonZeroU16;
 use std::time::Duration;
 
 use bytes::Bytes;
-use driver::{Answer, Coordinator, ExecuteError, Request, ServerErrorKind};
+use driver::{Answer, Coordinator, ExecuteError, Request, Row, ServerErrorKind};
 use sql::{Literal, Qualified, Statement};
 use types::Value;
 
@@ -15,6 +15,7 @@ use crate::causal::{
 };
 use crate::command::CausalMode;
 use crate::common::clock::{HumanDuration, now};
+use crate::common::node_names::NodeNames;
 use crate::common::print::{
     Cell, DisplayOptions, Expand, Format, Line, Page, Printer, count_of_rows,
 };
@@ -31,6 +32,8 @@ pub(super) enum Showing {
     Rows,
     /// Vertically, and each version with its time and node, also if it has no siblings.
     Versions,
+    /// With names in the columns that hold the addresses of nodes.
+    Nodes,
 }
 
 /// The outcome of a statement.
@@ -103,6 +106,10 @@ impl Shell {
                 Some(reading) => self.read(text, &reading, showing).await,
                 None => self.send(Request::from(text).idempotent()).await,
             },
+            _ if showing == Showing::Nodes && self.is_for_people() => {
+                let names = self.node_names().await;
+                self.send_with(Request::from(text).idempotent(), Some(names)).await
+            }
             (Statement::Select(_), None) => self.send(Request::from(text).idempotent()).await,
             (_, Some(table)) => match RewrittenWrite::of(&statement, &table) {
                 Some(writing) => self.write(&writing, &table).await,
@@ -144,6 +151,14 @@ impl Shell {
 
     /// Sends a statement unchanged and prints the result.
     pub(super) async fn send(&mut self, request: Request) -> Result<Done, ShellError> {
+        self.send_with(request, None).await
+    }
+
+    async fn send_with(
+        &mut self,
+        request: Request,
+        names: Option<NodeNames>,
+    ) -> Result<Done, ShellError> {
         let mut pages = self.session.pages(self.with_settings(request));
         let mut printer = Printer::new(self.format, self.look());
         let mut done = Done::default();
@@ -152,7 +167,10 @@ impl Shell {
         while let Some(answer) = timer.next(&mut pages).await? {
             done.take(&answer, &mut self.home);
             if answer.is_rows {
-                let page = Page::of(&answer, answer.columns.len());
+                let mut page = Page::of(&answer, answer.columns.len());
+                if let Some(names) = &names {
+                    names.label_columns(&mut page);
+                }
                 note_context(&page, &mut self.shown_context);
                 self.output.data(&reader.page(page, &mut printer))?;
             }
@@ -203,7 +221,7 @@ impl Shell {
                     read.describe_only_version(&answer);
                 }
             }
-            let page = cut(&answer, shown, reading.appended);
+            let page = self.cut(&answer, shown, reading.appended).await;
             note_context(&page, &mut self.shown_context);
             self.output.data(&reader.page(page, &mut printer))?;
             if pages.has_more()
@@ -214,6 +232,41 @@ impl Shell {
         }
         reader.end();
         Ok(done.with(&printer))
+    }
+
+    /// Returns the rows to show, without the appended columns.
+    pub(super) async fn cut(&self, answer: &Answer, shown: Vec<Read>, appended: usize) -> Page {
+        let width = answer.columns.len().saturating_sub(appended);
+        let line = |read: Read| Line::of(&answer.rows[read.place], width, read.sibling);
+        let columns = answer.columns.iter().take(width).cloned().collect();
+        let mut page = Page { columns, lines: shown.into_iter().map(line).collect() };
+        if page.has_siblings() {
+            let names = self.node_names().await;
+            for sibling in page.lines.iter_mut().filter_map(|line| line.sibling.as_mut()) {
+                sibling.writer = sibling.writer.as_deref().map(|address| names.label(address));
+            }
+        }
+        page
+    }
+
+    /// Whether the results go to a terminal, in a format for people.
+    pub(super) fn is_for_people(&self) -> bool {
+        self.output.is_watched() && matches!(self.format, Format::Table | Format::Vertical)
+    }
+
+    /// Fetches the names to show. They are not cached, because containers swap addresses.
+    pub(super) async fn node_names(&self) -> NodeNames {
+        NodeNames::of(&self.nodes().await)
+    }
+
+    /// Reads `system_views.nodes`. Returns no rows for a script, or if the role may not read it.
+    pub(super) async fn nodes(&self) -> Vec<Row> {
+        if !self.is_for_people() {
+            return Vec::new();
+        }
+        // Earlier releases lack some of the columns.
+        let request = Request::from("SELECT * FROM system_views.nodes").idempotent();
+        self.session.execute(request).await.map(|answer| answer.rows).unwrap_or_default()
     }
 
     /// Applies the shell's paging, tracing and serial consistency settings to a request.
@@ -243,8 +296,7 @@ impl Shell {
     /// Prints the row count and elapsed time. In machine-readable formats, also warns about
     /// siblings, which are indistinguishable from separate rows there.
     pub(super) fn foot(&mut self, done: &Done, took: Duration) -> Result<(), ShellError> {
-        let is_for_people = matches!(self.format, Format::Table | Format::Vertical);
-        if !is_for_people && done.conflicts > 0 {
+        if matches!(self.format, Format::Json | Format::Csv) && done.conflicts > 0 {
             let have = if done.conflicts == 1 { "has" } else { "have" };
             note(&format!(
                 "warning: {} {have} siblings: each version is printed as a row; select \
@@ -260,7 +312,7 @@ impl Shell {
             (None, Some(false)) => "(done)".to_owned(),
             (None, _) => format!("(done, {took})"),
         };
-        if self.output.is_watched() && is_for_people {
+        if self.is_for_people() {
             self.output.data(&format!("{text}\n"))?;
         } else if self.timing == Some(true) {
             note(&text);
@@ -296,16 +348,6 @@ pub(super) fn note_context(page: &Page, shown: &mut Option<Bytes>) {
     let cell = place.and_then(|place| page.lines.last()?.cells.get(place));
     if let Some(Cell::Value(Value::Blob(context))) = cell {
         *shown = Some(context.clone());
-    }
-}
-
-/// Returns the rows to show, without the appended columns.
-pub(super) fn cut(answer: &Answer, shown: Vec<Read>, appended: usize) -> Page {
-    let width = answer.columns.len().saturating_sub(appended);
-    let line = |read: Read| Line::of(&answer.rows[read.place], width, read.sibling);
-    Page {
-        columns: answer.columns.iter().take(width).cloned().collect(),
-        lines: shown.into_iter().map(line).collect(),
     }
 }
 

@@ -11,7 +11,8 @@ use driver::{Answer, Request, Row};
 use types::Value;
 
 use super::{Shell, ShellError};
-use crate::common::print::Table;
+use crate::common::node_names::NodeNames;
+use crate::common::print::{Table, text_of};
 
 /// How long to wait for a trace to complete.
 const WAIT_MAX: Duration = Duration::from_secs(10);
@@ -43,7 +44,7 @@ impl Shell {
                 };
                 let events = self.look_up(&events).await?;
                 let table = match width {
-                    Some(width) => timeline(session, &events.rows, width),
+                    Some(width) => timeline(session, &events.rows, &self.node_names().await, width),
                     None => table(session, &events.rows),
                 };
                 return Ok(format!("Tracing session: {id}\n\n{table}"));
@@ -60,25 +61,26 @@ impl Shell {
 
 /// Formats the request, its events and its completion in time order, with the milliseconds since
 /// the request arrived. A replica that the client did not wait for responds after the completion.
-fn timeline(session: &Row, events: &[Row], width: usize) -> String {
-    let coordinator = shown(session, "coordinator");
+fn timeline(session: &Row, events: &[Row], names: &NodeNames, width: usize) -> String {
+    let coordinator = text_of(session, "coordinator");
     let written_us = |event: &Row| written_ns(event).map(|ns| ns / 1_000);
     // `started_at` has only milliseconds, so the start is taken from the coordinator's first event.
-    let own = events.iter().filter(|event| shown(event, "source") == coordinator);
+    let own = events.iter().filter(|event| text_of(event, "source") == coordinator);
     let first = own.filter_map(|event| written_us(event).zip(int(event, "source_elapsed"))).min();
     let begun_us = first.map(|(written_us, elapsed_us)| written_us - i64::from(elapsed_us));
     let begun_us = begun_us.or_else(|| events.iter().filter_map(written_us).min());
-    let mut steps = vec![(0, coordinator.clone(), shown(session, "request"))];
+    let mut steps = vec![(0, coordinator.clone(), text_of(session, "request"))];
     steps.extend(events.iter().map(|event| {
         let at_us = written_us(event).zip(begun_us).map_or(0, |(at, begun)| (at - begun).max(0));
-        (at_us, shown(event, "source"), shown(event, "activity"))
+        (at_us, text_of(event, "source"), text_of(event, "activity"))
     }));
     let took_us = int(session, "duration").map(i64::from);
     steps.extend(took_us.map(|us| (us, coordinator, "Request complete".to_owned())));
     steps.sort_by_key(|(at_us, ..)| *at_us);
     let mut table = Table::new(["ms", "node", "activity"]);
     for (at_us, node, activity) in steps {
-        table.line([format!("{}.{:03}", at_us / 1_000, at_us % 1_000), node, activity]);
+        let at_ms = format!("{}.{:03}", at_us / 1_000, at_us % 1_000);
+        table.line([at_ms, names.label(&node), names.label(&activity)]);
     }
     table.align_right(0);
     table.wrap_column(2, width);
@@ -88,21 +90,22 @@ fn timeline(session: &Row, events: &[Row], width: usize) -> String {
 /// Formats the request, its events in time order, and its completion.
 fn table(session: &Row, events: &[Row]) -> String {
     let mut table = Table::new(["activity", "timestamp", "source", "source_elapsed", "client"]);
-    let client = shown(session, "client");
-    let coordinator = shown(session, "coordinator");
+    let client = text_of(session, "client");
+    let coordinator = text_of(session, "coordinator");
     let begun_ms = match session.find("started_at") {
         Ok(Some(Value::Timestamp(ms))) => Some(ms),
         _ => None,
     };
-    let request = shown(session, "request");
+    let request = text_of(session, "request");
     table.line([&request, &time(begun_ms.map(|ms| ms * 1_000)), &coordinator, "0", &client]);
     let mut events: Vec<(Option<i64>, &Row)> =
         events.iter().map(|row| (written_ns(row), row)).collect();
     events.sort_by_key(|(written_ns, _)| *written_ns);
     for (written_ns, event) in events {
         let written_us = written_ns.map(|ns| ns / 1_000);
-        let elapsed = int(event, "source_elapsed").map(|us| us.to_string()).unwrap_or_default();
-        let (activity, source) = (shown(event, "activity"), shown(event, "source"));
+        let elapsed = text_of(event, "source_elapsed");
+        let activity = text_of(event, "activity");
+        let source = text_of(event, "source");
         table.line([&activity, &time(written_us), &source, &elapsed, &client]);
     }
     if let Some(took) = int(session, "duration") {
@@ -111,13 +114,6 @@ fn table(session: &Row, events: &[Row]) -> String {
     }
     table.align_right(3);
     table.text()
-}
-
-fn shown(row: &Row, column: &str) -> String {
-    match row.find(column) {
-        Ok(Some(value)) => value.plain().to_string(),
-        _ => String::new(),
-    }
 }
 
 fn int(row: &Row, column: &str) -> Option<i32> {
@@ -144,28 +140,17 @@ fn time(us: Option<i64>) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-    use std::sync::Arc;
-
-    use driver::Column;
     use types::CqlType;
 
-    fn row(cells: &[(&str, CqlType, Value)]) -> Row {
-        let columns: Arc<[Column]> = cells
-            .iter()
-            .map(|(name, kind, _)| Column { name: (*name).to_owned(), kind: Some(kind.clone()) })
-            .collect();
-        let bytes =
-            |(_, kind, value): &(&str, CqlType, Value)| Some(value.encode(kind).unwrap().into());
-        Row::new(columns, cells.iter().map(bytes).collect())
-    }
+    use super::*;
+    use crate::common::print::row_of;
 
     fn text(text: &str) -> Value {
         Value::Text(text.to_owned())
     }
 
     fn event(id: &str, activity: &str, elapsed: i32) -> Row {
-        row(&[
+        row_of(&[
             ("event_id", CqlType::Timeuuid, Value::Uuid(id.parse().unwrap())),
             ("activity", CqlType::Text, text(activity)),
             ("source", CqlType::Inet, Value::Inet("127.0.0.2".parse().unwrap())),
@@ -174,11 +159,12 @@ mod tests {
     }
 
     #[test]
-    fn a_timeline_fits_its_width_and_puts_late_events_after_the_completion() {
-        let session = row(&[
+    fn events_are_in_time_order_and_a_timeline_puts_late_ones_after_the_completion() {
+        let session = row_of(&[
             ("coordinator", CqlType::Inet, Value::Inet("127.0.0.2".parse().unwrap())),
             ("duration", CqlType::Int, Value::Int(500)),
             ("request", CqlType::Text, text("Execute CQL3 query")),
+            ("started_at", CqlType::Timestamp, Value::Timestamp(1_700_000_000_123)),
         ]);
         // The second id is 1 ms after the first.
         let early = event("13814000-1dd2-11b2-8080-808080808080", "a step with a long text", 10);
@@ -192,26 +178,17 @@ mod tests {
             " 0.500 | 127.0.0.2 | Request complete\n",
             " 1.010 | 127.0.0.2 | late\n",
         );
-        assert_eq!(timeline(&session, &[late, early], 40), expected);
-    }
-
-    #[test]
-    fn a_trace_is_shown_in_time_order() {
-        let session = row(&[
-            ("client", CqlType::Inet, Value::Inet("127.0.0.9".parse().unwrap())),
-            ("coordinator", CqlType::Inet, Value::Inet("127.0.0.1".parse().unwrap())),
-            ("duration", CqlType::Int, Value::Int(1_500)),
-            ("request", CqlType::Text, text("Execute CQL3 query")),
-            ("started_at", CqlType::Timestamp, Value::Timestamp(1_700_000_000_123)),
-        ]);
-        let late = event("13814001-1dd2-11b2-8080-808080808080", "second", 20);
-        let early = event("13814000-1dd2-11b2-8080-808080808080", "first", 10);
-        let text = table(&session, &[late, early]);
+        let events = [late, early];
+        assert_eq!(timeline(&session, &events, &NodeNames::default(), 40), expected);
+        let text = table(&session, &events);
         let lines: Vec<&str> = text.lines().collect();
-        let begun = "Execute CQL3 query | 2023-11-14 22:13:20.123000 | 127.0.0.1";
+        let begun = "Execute CQL3 query      | 2023-11-14 22:13:20.123000 | 127.0.0.2";
         assert!(lines[2].contains(begun), "{text}");
-        assert!(lines[3].contains("first") && lines[4].contains("second"), "{text}");
-        assert!(lines[5].contains("Request complete   | 2023-11-14 22:13:20.124500"), "{text}");
+        assert!(lines[3].contains("a step") && lines[4].contains("late"), "{text}");
+        assert!(
+            lines[5].contains("Request complete        | 2023-11-14 22:13:20.123500"),
+            "{text}"
+        );
         assert_eq!(lines.len(), 6);
     }
 }

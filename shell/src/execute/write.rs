@@ -6,7 +6,7 @@ use driver::{Answer, ExecuteError, Request, Row, ServerErrorKind};
 use sql::{Batch, Name, Statement};
 use types::Consistency;
 
-use super::statement::{Done, cut, is_invalid, note_context, report_metadata};
+use super::statement::{Done, is_invalid, note_context, report_metadata};
 use super::{Shell, ShellError};
 use crate::catalog::static_columns;
 use crate::causal::{
@@ -64,7 +64,8 @@ impl Shell {
         done.take(&answer, &mut self.home);
         if writing.is_shown {
             let mut printer = Printer::new(self.format, self.look());
-            let page = cut(&answer, RewrittenWrite::shown(&answer), RewrittenWrite::APPENDED);
+            let shown = RewrittenWrite::shown(&answer);
+            let page = self.cut(&answer, shown, RewrittenWrite::APPENDED).await;
             note_context(&page, &mut self.shown_context);
             self.output.data(&printer.page(&page))?;
             done = done.with(&printer);
@@ -209,7 +210,7 @@ impl Shell {
             self.output.screen.say(&old_row(&answer.rows[only.place], reading.appended))?;
         } else if !versions.is_empty() {
             reads.has_siblings = true;
-            let page = cut(&answer, versions, reading.appended);
+            let page = self.cut(&answer, versions, reading.appended).await;
             self.output.data(&Printer::new(self.format, self.look()).page(&page))?;
         }
         Ok(())

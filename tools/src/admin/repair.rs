@@ -7,6 +7,7 @@ use std::time::Duration;
 use api::{RepairStatus, Round, RoundRequest, RoundStarted, View};
 use serde_json::Value;
 use shell::Exit;
+use shell::common::node_names::NodeNames;
 use shell::common::print::Table;
 use shell::common::repair_pairs::{Pair, layout, summary};
 use shell::common::screen::{Screen, note};
@@ -57,7 +58,7 @@ pub fn repair(args: &RepairArgs) -> Exit {
     if args.status {
         let text = |pairs: View<Pair>| {
             warn(&pairs.warnings);
-            layout(&pairs.rows)
+            layout(&pairs.rows, &NodeNames::default())
         };
         return ended(pairs(args).and_then(|answer| answer.text(&args.admin, text)));
     }
