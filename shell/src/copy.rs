@@ -39,6 +39,7 @@ mod jsonl;
 mod late;
 mod ledger;
 mod locks;
+mod lookup;
 mod options;
 mod record;
 mod records;
@@ -147,7 +148,7 @@ impl Copier<'_> {
             return Err(CopyError::CountersReplaced { table: table.shown() });
         }
         match files::import_all(self.session, copy, table).await {
-            Err(CopyError::Begun { .. }) => Err(refusal()),
+            Err(CopyError::Begun { .. } | CopyError::BegunReadOnly { .. }) => Err(refusal()),
             outcome => outcome,
         }
     }

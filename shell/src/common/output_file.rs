@@ -131,6 +131,12 @@ pub(super) fn regular_target(path: &Path) -> io::Result<Option<PathBuf>> {
     Err(rustix::io::Errno::LOOP.into())
 }
 
+/// Whether the directory of `path`, or of the target of that link, forbids creating files.
+pub(crate) fn has_read_only_directory(path: &Path) -> bool {
+    let Ok(Some(target)) = regular_target(path) else { return false };
+    tempfile::tempfile_in(directory_of(&target)).is_err_and(|error| forbids_renaming(&error))
+}
+
 /// Returns the name of the partial file for `target`.
 pub(crate) fn partial_of(target: &Path) -> PathBuf {
     with_suffix(target, PARTIAL_SUFFIX)

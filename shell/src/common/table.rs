@@ -1,8 +1,6 @@
 //! The schema of the copied table, and the statements that read and write it.
 
-use driver::{
-    BindError, ConflictMode, ExecuteError, Prepared, Request, Row, ServerErrorKind, Session,
-};
+use driver::{BindError, ConflictMode, ExecuteError, Request, Row, ServerErrorKind, Session};
 use types::{Consistency, CqlType, Value};
 use uuid::Uuid;
 
@@ -279,19 +277,6 @@ impl Table {
             format!(" USING {}", attributes.join(" AND "))
         };
         format!("INSERT INTO {} ({}) VALUES ({markers}){using}", self.path(), list(columns))
-    }
-
-    /// Whether the table is empty.
-    pub(crate) async fn is_empty(
-        &self,
-        session: &Session,
-        retries: Retries,
-    ) -> Result<bool, TableError> {
-        let text =
-            format!("SELECT {} FROM {} LIMIT 1", list(self.key(Role::Clustering)), self.path());
-        let any: Prepared = session.prepare(&text).await?;
-        let request = any.bind(&[])?.idempotent().at(seeing(session.consistency()));
-        Ok(retries.of(|| session.execute(request.clone())).await?.rows.is_empty())
     }
 }
 

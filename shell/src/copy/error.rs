@@ -106,6 +106,16 @@ pub(crate) enum CopyError {
          RESUME = false to start over (state in {state})"
     )]
     Begun { state: String },
+    #[error(
+        "an earlier COPY of this file was interrupted, and cannot continue in a read-only \
+         directory: use WITH RESUME = false to start over (state in {state})"
+    )]
+    BegunReadOnly { state: String },
+    #[error(
+        "stopped at a row that failed: {reason}\ncannot create the error file {file}: {error}; \
+         name another one WITH ERRFILE"
+    )]
+    NoErrorFile { reason: String, file: String, error: io::Error },
     #[error("{state} does not match this COPY: {why}")]
     State { state: String, why: String },
     #[error("{}: {error}", path.display())]

@@ -4,7 +4,7 @@
 //! importing it retries those rows.
 
 use std::fs::{self, File, OpenOptions};
-use std::io::{Seek as _, SeekFrom, Write as _};
+use std::io::{self, Seek as _, SeekFrom, Write as _};
 use std::iter;
 use std::path::{Path, PathBuf};
 
@@ -72,9 +72,12 @@ impl Failures {
         reason: &str,
     ) -> Result<(), CopyError> {
         let mut out = Vec::new();
-        self.first.get_or_insert_with(|| reason.chars().take(REASON_CHARS_MAX).collect());
+        let shortened = || reason.chars().take(REASON_CHARS_MAX).collect();
+        self.first.get_or_insert_with(shortened);
         if self.file.is_none() {
-            self.file = Some(self.create()?);
+            let refusal =
+                |error| CopyError::NoErrorFile { reason: shortened(), file: self.shown(), error };
+            self.file = Some(self.create().map_err(refusal)?);
             layout.put_error_header(&mut out);
         }
         layout.put_refused(text, reason, &mut out);
@@ -84,14 +87,14 @@ impl Failures {
     }
 
     /// Creates the file. An error file from an earlier COPY is first renamed to an unused name.
-    fn create(&self) -> Result<File, CopyError> {
+    fn create(&self) -> io::Result<File> {
         if self.path.is_file() {
             let ends = iter::once(String::new()).chain((2..).map(|number: u32| number.to_string()));
             let mut names = ends.map(|end| with_suffix(&self.path, &format!(".old{end}")));
             let old = names.find(|name| !name.exists()).expect("there are more numbers than files");
-            fs::rename(&self.path, old).map_err(of_file(&self.path))?;
+            fs::rename(&self.path, old)?;
         }
-        File::create(&self.path).map_err(of_file(&self.path))
+        File::create(&self.path)
     }
 
     /// Syncs the file to disk.

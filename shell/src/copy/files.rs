@@ -1,8 +1,8 @@
 //! `COPY t FROM 'a.csv, part*.csv'`: imports a list of files, one after another.
 //!
 //! Each file has its own header, dialect, checkpoint and error file. One more checkpoint, next to
-//! the first file, counts the finished files. Write timestamps continue from file to file, so a
-//! row of a later file wins.
+//! the first file in a writable directory, counts the finished files. Write timestamps continue
+//! from file to file, so a row of a later file wins.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -14,12 +14,13 @@ use super::CopyError;
 use super::failures;
 use super::form::CopyCommand;
 use super::import::import;
+use super::lookup::Lookup;
 use super::state::{self, CopyState};
 use crate::common::clock::{now, wall_us};
 use crate::common::file_name::{forms, with_suffix};
 use crate::common::print::harmless_lines;
 use crate::common::progress::Rate;
-use crate::common::screen::note;
+use crate::common::screen::{note, warn};
 use crate::common::table::Table;
 
 /// The maximum number of files in one COPY.
@@ -46,13 +47,18 @@ pub(super) async fn import_all(
 ) -> Result<String, CopyError> {
     let error_file = failures::wanted(&copy.options, table);
     let mut files = copy.file.as_ref().map_or(Ok(Vec::new()), |list| expand(list, &error_file))?;
+    if let Some(file) = files.iter().find(|file| file.is_file() && state::is_read_only(file)) {
+        warn(&format!("{} is in a read-only directory: its import cannot be resumed", shown(file)));
+    }
+    let lookup = Lookup::new(session);
     let mut one = copy.clone();
     if files.len() <= 1 {
         one.file = files.pop();
-        return import(session, &one, table, wall_us()).await?.summary(table);
+        return import(&lookup, &one, table, wall_us()).await?.summary(table);
     }
     let identity = format!("FROM {} ({}) of {} files", table.shown(), table.id, files.len());
-    let mut state = CopyState::<Checkpoint>::beside(&with_suffix(&files[0], ".list"), identity)
+    let first = files.iter().find(|file| !state::is_read_only(file)).unwrap_or(&files[0]);
+    let mut state = CopyState::<Checkpoint>::beside(&with_suffix(first, ".list"), identity)
         .of_data(table, &files);
     let mut mark = match state.resume(copy.options.resume)? {
         None => Checkpoint { next_us: wall_us(), ..Checkpoint::default() },
@@ -70,7 +76,7 @@ pub(super) async fn import_all(
         note(&harmless_lines(&format!("importing {}", mark.last)));
         one.file = Some(file);
         one.options.error_file = Some(with_suffix(&error_file, &format!(".{}", mark.done)));
-        let imported = import(session, &one, table, mark.next_us).await?;
+        let imported = import(&lookup, &one, table, mark.next_us).await?;
         match imported.summary(table) {
             Ok(summary) => note(&summary),
             Err(error @ CopyError::SomeFailed { failed, .. }) => {

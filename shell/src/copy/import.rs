@@ -10,7 +10,6 @@
 
 use std::fmt::Write as _;
 
-use driver::Session;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 
 use super::CopyError;
@@ -21,6 +20,7 @@ use super::header;
 use super::input::Input;
 use super::late::DuplicateCheck;
 use super::ledger::{Ledger, Outcome};
+use super::lookup::Lookup;
 use super::options::Options;
 use super::records::Records;
 use super::repeats::RepeatWarning;
@@ -57,7 +57,7 @@ pub(super) struct Imported {
 
 /// Imports one file. In a last-write-wins table, its first row gets the timestamp `start_us`.
 pub(super) async fn import(
-    session: &Session,
+    lookup: &Lookup<'_>,
     copy: &CopyCommand,
     table: &Table,
     start_us: i64,
@@ -75,10 +75,10 @@ pub(super) async fn import(
     let (layout, skip_rows) = header::layout(&copy, table, &mut input).await?;
     let mut options = copy.options.clone();
     options.skip_rows = skip_rows;
-    let target = Target::new(session, table, &layout, &options).await?;
+    let target = Target::new(lookup, table, &layout, &options).await?;
     let records = Records::new(input, layout, &options).await?;
     let retries = Retries::new(options.attempts_max);
-    let is_empty = !table.keeps_siblings() || table.is_empty(session, retries).await?;
+    let is_empty = !table.keeps_siblings() || lookup.is_empty(table, retries).await?;
     let extent = (records.input.spot(), file_len);
     let mut ledger =
         Ledger::open(&copy, table, records.layout.clone(), extent, is_empty, start_us)?;

@@ -137,7 +137,7 @@ impl Ledger {
             has_counters: !table.counters.is_empty(),
             beyond_failed: mark.map(|mark| mark.failed).unwrap_or_default(),
             failures,
-            state: state.filter(|state| !state.is_in_use),
+            state: state.filter(|state| !state.is_disabled),
             saved: (now(), spot),
             chunk_rows: options.chunk_rows.get().into(),
             file_bytes,

@@ -14,8 +14,8 @@ use serde::{Deserialize, Serialize};
 use super::CopyError;
 use super::error::of_file;
 use crate::common::file_name::with_suffix;
-use crate::common::output_file::PARTIAL_SUFFIX;
-use crate::common::screen::note;
+use crate::common::output_file::{PARTIAL_SUFFIX, has_read_only_directory};
+use crate::common::screen::warn;
 use crate::common::state_file::{LOCK_SUFFIX, StateError, StateFile};
 use crate::common::table::Table;
 
@@ -33,6 +33,11 @@ pub(super) fn is_state_file(path: &Path) -> bool {
         || name.ends_with(PARTIAL_SUFFIX)
 }
 
+/// Whether no state file can be created for a COPY of `file`.
+pub(super) fn is_read_only(file: &Path) -> bool {
+    has_read_only_directory(&with_suffix(file, SUFFIX))
+}
+
 /// A state file with checkpoints of type `M`, and the COPY that it belongs to.
 #[derive(Debug)]
 pub(super) struct CopyState<M> {
@@ -40,8 +45,9 @@ pub(super) struct CopyState<M> {
     /// Everything that must be unchanged for the COPY to resume.
     copy: String,
     data: DataVersions,
-    /// Whether another import of the file has the lock. This one then saves and removes nothing.
-    pub(super) is_in_use: bool,
+    /// Whether nothing is saved or removed: another import has the lock, or the directory is
+    /// read-only.
+    pub(super) is_disabled: bool,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -68,7 +74,7 @@ impl<M: Serialize + DeserializeOwned> CopyState<M> {
             file: StateFile::at(with_suffix(file, SUFFIX)),
             copy,
             data: DataVersions::default(),
-            is_in_use: false,
+            is_disabled: false,
         }
     }
 
@@ -96,9 +102,9 @@ impl<M: Serialize + DeserializeOwned> CopyState<M> {
         }
         // A file that was only copied to another machine has a new time too.
         if then.inputs != self.data.inputs {
-            note(
-                "warning: the input was modified after the interrupted COPY began. If the rows \
-                 that are skipped have changed, run it again WITH RESUME = false",
+            warn(
+                "the input was modified after the interrupted COPY began. If the rows that are \
+                 skipped have changed, run it again WITH RESUME = false",
             );
         }
         Ok(Some(state.mark))
@@ -106,13 +112,17 @@ impl<M: Serialize + DeserializeOwned> CopyState<M> {
 
     /// Locks the checkpoint of an import, and loads or discards it as the RESUME option says.
     pub(super) fn resume(&mut self, resume: Option<bool>) -> Result<Option<M>, CopyError> {
+        if has_read_only_directory(self.file.path()) {
+            self.is_disabled = true;
+            return self.pass_over(resume).map(|()| None);
+        }
         // A COPY also works on a file system without locks.
-        self.is_in_use = matches!(self.file.lock(), Err(StateError::InUse));
+        self.is_disabled = matches!(self.file.lock(), Err(StateError::InUse));
         match resume {
             None if self.file.path().exists() => Err(CopyError::Begun { state: self.shown() }),
-            Some(true) if self.is_in_use => Err(self.failed(StateError::InUse)),
-            _ if self.is_in_use => {
-                note("warning: another COPY imports this file, so this one cannot be resumed");
+            Some(true) if self.is_disabled => Err(self.failed(StateError::InUse)),
+            _ if self.is_disabled => {
+                warn("another COPY imports this file, so this one cannot be resumed");
                 Ok(None)
             }
             None | Some(false) => self.remove().map(|()| None),
@@ -120,9 +130,20 @@ impl<M: Serialize + DeserializeOwned> CopyState<M> {
         }
     }
 
+    /// Handles a checkpoint in a read-only directory. A resumed run could not advance it, so a
+    /// later run would write that run's rows again.
+    fn pass_over(&self, resume: Option<bool>) -> Result<(), CopyError> {
+        match resume {
+            _ if !self.file.path().exists() => {}
+            Some(false) => warn(&format!("cannot remove {}: do not resume from it", self.shown())),
+            None | Some(true) => return Err(CopyError::BegunReadOnly { state: self.shown() }),
+        }
+        Ok(())
+    }
+
     /// Saves a checkpoint.
     pub(super) fn save(&self, mark: M) -> Result<(), CopyError> {
-        if self.is_in_use {
+        if self.is_disabled {
             return Ok(());
         }
         let state =
@@ -132,7 +153,7 @@ impl<M: Serialize + DeserializeOwned> CopyState<M> {
 
     /// Removes the state file, because the COPY has finished or is starting over.
     pub(super) fn remove(&self) -> Result<(), CopyError> {
-        if self.is_in_use {
+        if self.is_disabled {
             return Ok(());
         }
         self.file.remove().map_err(|it| self.failed(it))

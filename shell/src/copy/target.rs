@@ -6,13 +6,14 @@
 
 use std::slice;
 
-use driver::{ConflictMode, ExecuteError, Session};
+use driver::{ConflictMode, ExecuteError};
 use uuid::Uuid;
 
 use super::CopyError;
 use super::counters::CounterWriter;
 use super::feed::Line;
 use super::locks::KeyLocks;
+use super::lookup::Lookup;
 use super::options::Options;
 use super::record::Layout;
 use super::statics::StaticWriter;
@@ -40,13 +41,13 @@ pub(super) struct Target<'a> {
 impl<'a> Target<'a> {
     /// Prepares the statements for rows of this layout.
     pub(super) async fn new(
-        session: &'a Session,
+        lookup: &'a Lookup<'a>,
         table: &'a Table,
         layout: &Layout,
         options: &Options,
     ) -> Result<Self, CopyError> {
         let has = |role| layout.columns.iter().any(|column| column.role == role);
-        let writer = |scope| Writer::new(session, table, layout, options, scope);
+        let writer = |scope| Writer::new(lookup, table, layout, options, scope);
         let has_rows = !has(Role::Static) || has(Role::Clustering) || has(Role::Regular);
         let inserts_rows = has_rows && !table.has_only_counters();
         let rows = if inserts_rows { Some(writer(Scope::Rows).await?) } else { None };
@@ -55,7 +56,7 @@ impl<'a> Target<'a> {
         let statics = if has_statics { Some(writer(Scope::Statics).await?) } else { None };
         let statics = statics.map(|writer| StaticWriter::new(writer, table, layout));
         let scope = if has_rows { Scope::Rows } else { Scope::Statics };
-        let counters = CounterWriter::new(session, table, layout, scope)?;
+        let counters = CounterWriter::new(lookup.session, table, layout, scope)?;
         let key = layout.key(table, scope)?;
         Ok(Self {
             rows,

@@ -7,7 +7,7 @@
 //! Invariant (siblings tables): afterwards every row of the unit is a live version, and a row that
 //! was already live is not written again. If a row may already exist, its live versions are read
 //! first. That is the case if the table was not empty, an earlier COPY was interrupted, or a write
-//! got no response. A unit can therefore be written any number of times.
+//! got no response. A unit can therefore be written any number of times, unless [`Lookup`] warns.
 //!
 //! With SIBLINGS = true, the first write carries the context from the file and replaces the
 //! versions that it covers. Newer versions remain as siblings. If the context is no longer valid or
@@ -17,22 +17,21 @@
 //! not in the file.
 
 use bytes::Bytes;
-use driver::{
-    BindError, ConflictMode, ExecuteError, Prepared, Request, Row, ServerErrorKind, Session,
-};
+use driver::{BindError, ConflictMode, ExecuteError, Prepared, Request, Row, ServerErrorKind};
 use types::{Consistency, Value};
 use uuid::Uuid;
 
 use super::CopyError;
 use super::feed::Line;
+use super::lookup::Lookup;
 use super::options::Options;
 use super::record::Layout;
 use crate::common::retry::{Retries, is_transient};
-use crate::common::table::{Column, Role, Scope, Table, seeing};
+use crate::common::table::{Column, Role, Scope, Table};
 
 /// Writes some columns of the file to the table.
 pub(super) struct Writer<'a> {
-    session: &'a Session,
+    lookup: &'a Lookup<'a>,
     /// The keyspace and the table.
     name: (&'a str, &'a str),
     insert: Prepared,
@@ -112,12 +111,13 @@ enum Halt {
 impl<'a> Writer<'a> {
     /// Prepares the statements for the columns of a layout that belong to `scope`, except counters.
     pub(super) async fn new(
-        session: &'a Session,
+        lookup: &'a Lookup<'a>,
         table: &'a Table,
         layout: &Layout,
         options: &Options,
         scope: Scope,
     ) -> Result<Self, CopyError> {
+        let session = lookup.session;
         let name = (&*table.keyspace, &*table.name);
         let key = layout.key(table, scope)?;
         let has_timestamp = table.mode == ConflictMode::Lww;
@@ -153,7 +153,7 @@ impl<'a> Writer<'a> {
         let time = has_timestamp.then_some("TIMESTAMP");
         let insert = session.prepare(&table.insert(&written, options.ttl, time)).await?.routed();
         let retries = Retries::new(options.attempts_max);
-        Ok(Self { session, name, insert, siblings, has_timestamp, columns, key, scope, retries })
+        Ok(Self { lookup, name, insert, siblings, has_timestamp, columns, key, scope, retries })
     }
 
     /// Returns the indexes of the key columns in a row.
@@ -168,7 +168,7 @@ impl<'a> Writer<'a> {
 
     /// Returns the replicas of a row.
     pub(super) fn replicas(&self, row: &Line) -> Vec<Uuid> {
-        self.session.replicas_of(self.name, &self.insert, &self.values(row))
+        self.lookup.session.replicas_of(self.name, &self.insert, &self.values(row))
     }
 
     /// Returns the bind values of a row's INSERT.
@@ -185,7 +185,7 @@ impl<'a> Writer<'a> {
     pub(super) async fn write_all(&self, units: &[&[Line]]) -> Vec<UnitOutcome> {
         let sent = self.retries.of(|| {
             let rows = units.iter().flat_map(|rows| *rows).map(|row| self.values(row));
-            self.session.execute_rows(&self.insert, rows.collect())
+            self.lookup.session.execute_rows(&self.insert, rows.collect())
         });
         let error = match sent.await {
             Ok(()) => None,
@@ -222,23 +222,14 @@ impl<'a> Writer<'a> {
         UnitOutcome { there, ..work.written }
     }
 
-    /// Reads the live versions of a row, with the file's columns.
-    ///
-    /// A write that got no response may have reached any single replica. In that case the read uses
-    /// ALL, and fails while a replica is down.
-    async fn living(
-        &self,
-        siblings: &Siblings,
-        row: &Line,
-        doubt: PriorWrites,
-    ) -> Result<Vec<Row>, ExecuteError> {
+    /// Returns the read of a row's versions, with the file's columns.
+    fn select(&self, siblings: &Siblings, row: &Line) -> Result<Request, ExecuteError> {
         let key = self.key.iter().map(|place| row.values[*place].clone()).collect();
-        let request = siblings.select.bind_raw(key).map_err(|error| unsent(&error))?.idempotent();
-        let request = match doubt {
-            PriorWrites::Unanswered => request.at(Consistency::All),
-            PriorWrites::Old | PriorWrites::None => request.at(seeing(self.session.consistency())),
-        };
-        let mut versions = self.session.execute(request).await?.rows;
+        Ok(siblings.select.bind_raw(key).map_err(|error| unsent(&error))?.idempotent())
+    }
+
+    /// Keeps the live versions of that read's result.
+    fn living(&self, siblings: &Siblings, mut versions: Vec<Row>) -> Vec<Row> {
         if siblings.replaces {
             // An absent row is returned too, for its context.
             versions.retain(|it| !matches!(it.value(siblings.width + 1), Ok(Some(Value::Int(0)))));
@@ -251,7 +242,7 @@ impl<'a> Writer<'a> {
             };
             versions.retain(|version| (0..siblings.width).any(|at| is_value(version, at)));
         }
-        Ok(versions)
+        versions
     }
 
     /// Matches rows of a unit one-to-one with equal live versions. Returns the unmatched rows and
@@ -284,8 +275,9 @@ impl<'a> Writer<'a> {
     /// Whether some row of a unit has more live copies than the file has.
     pub(super) async fn is_doubled(&self, rows: &[Line]) -> Result<bool, ExecuteError> {
         let Some(siblings) = &self.siblings else { return Ok(false) };
-        let ask = || self.living(siblings, &rows[0], PriorWrites::Unanswered);
-        let living = self.retries.of(ask).await?;
+        let request = self.select(siblings, &rows[0])?.at(Consistency::All);
+        let answer = self.retries.of(|| self.lookup.session.execute(request.clone())).await?;
+        let living = self.living(siblings, answer.rows);
         let (_, left) = self.pair(rows, 0..rows.len(), &living);
         Ok(left.iter().any(|version| rows.iter().any(|row| self.is_equal(version, row))))
     }
@@ -396,7 +388,10 @@ impl<'a> Work<'a> {
         if self.doubt == PriorWrites::None {
             return Ok(());
         }
-        let living = self.writer.living(siblings, &self.rows[0], self.doubt).await?;
+        let request = self.writer.select(siblings, &self.rows[0])?;
+        let answer =
+            self.writer.lookup.read(request, self.doubt == PriorWrites::Unanswered).await?;
+        let living = self.writer.living(siblings, answer.rows);
         let open: Vec<_> = (0..self.rows.len()).filter(|row| self.is_open(*row)).collect();
         let (missing, others) = self.writer.pair(self.rows, open.iter().copied(), &living);
         self.has_others = !others.is_empty();
@@ -423,7 +418,7 @@ impl<'a> Work<'a> {
             let context = self.context.take();
             let sent = self.writer.request(&self.rows[place], context.as_ref(), &self.kept);
             let done = match sent {
-                Ok(request) => self.writer.session.execute(request).await,
+                Ok(request) => self.writer.lookup.session.execute(request).await,
                 Err(error) => Err(error),
             };
             match done {

@@ -1,9 +1,13 @@
 //! Rows that cannot be imported are saved to an error file with the reason.
 
-use anyhow::{Result, ensure};
-use harness::Cluster;
+use std::fs::{self, Permissions};
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
+use std::process::Command;
 
-use super::{COLUMNS, Place, counted, create};
+use anyhow::{Result, ensure};
+use harness::{Cluster, wait};
+
+use super::{COLUMNS, LIMIT, Place, counted, create};
 
 #[test]
 fn rows_that_fail_are_kept_with_their_reason_and_can_be_tried_again() -> Result<()> {
@@ -42,6 +46,48 @@ fn rows_that_fail_are_kept_with_their_reason_and_can_be_tried_again() -> Result<
     place.write("mended.csv", &mended.join("\n"))?;
     place.run("COPY app.t FROM 'mended.csv' WITH HEADER = true")?;
     ensure!(place.content("t")?.len() == 7);
+    place.finish()
+}
+
+#[test]
+fn an_import_from_a_read_only_directory_works_and_promises_no_resumption() -> Result<()> {
+    let place = Place::single("copy-read-only", &[&create("t", "lww")])?;
+    for (file, text) in [("a", "1,1,a,1,v"), ("b", "2,1,a,1,v"), ("b.copystate", ""), ("c", "x")] {
+        place.write(file, text)?;
+    }
+    fs::set_permissions(place.path(""), Permissions::from_mode(0o555))?;
+    // Permissions bind root only without this capability.
+    let is_root = place.path("").metadata()?.uid() == 0;
+    for (source, status, message) in [
+        ("'a'", 0, "a is in a read-only directory: its import cannot be resumed"),
+        ("'b' WITH RESUME = true", 1, "use WITH RESUME = false to start over"),
+        ("'a, b' WITH RESUME = false", 0, "cannot remove b.copystate"),
+        ("'c'", 1, "line 1: 1 field"),
+    ] {
+        let shell = place.shell(&format!("COPY app.t {COLUMNS} FROM {source}"))?;
+        let mut command = Command::new("setpriv");
+        command.args(is_root.then_some("--bounding-set=-dac_override")).arg(shell.get_program());
+        let outcome = wait::run(command.args(shell.get_args()).current_dir(place.path("")), LIMIT)?;
+        let said = outcome.stderr;
+        ensure!(outcome.status.code() == Some(status) && said.contains(message), "{said}");
+        ensure!(!said.contains("RESUME = true"), "{said}");
+    }
+    fs::set_permissions(place.path(""), Permissions::from_mode(0o755))?;
+    assert_eq!(place.rows("SELECT k FROM app.t")?, ["1", "2"]);
+    place.finish()
+}
+
+#[test]
+fn an_import_at_one_needs_one_replica_and_warns_once() -> Result<()> {
+    let place = Place::single("copy-at-one", &[])?;
+    let three = "{'class': 'SimpleStrategy', 'replication_factor': 3}";
+    place.run(&format!("DROP KEYSPACE app; CREATE KEYSPACE app WITH replication = {three}"))?;
+    place.run(&create("t", "siblings"))?;
+    place.write("a", "1,1,a,1,v\n")?;
+    place.write("b", "1,1,a,1,v\n2,1,a,1,v\n")?;
+    let said = place.run(&format!("CONSISTENCY ONE; COPY app.t {COLUMNS} FROM 'a, b'"))?;
+    ensure!(said.matches("looks for existing rows at ONE").count() == 1, "{said}");
+    assert_eq!(place.rows("SELECT k FROM app.t USING CONSISTENCY ONE")?, ["1", "2"]);
     place.finish()
 }
 

@@ -1,0 +1,63 @@
+//! The reads with which an import finds out what a siblings table already has.
+//!
+//! Below a quorum, only a read of all replicas sees every earlier write. If they are unavailable,
+//! such an import reads at its own level, so that it works wherever one at QUORUM does.
+
+use std::sync::Once;
+
+use driver::{Answer, ExecuteError, Request, ServerErrorKind, Session};
+use types::Consistency;
+
+use super::CopyError;
+use crate::common::retry::Retries;
+use crate::common::screen::warn;
+use crate::common::table::{Role, Table, list, seeing};
+
+/// Sends the reads of one COPY FROM.
+pub(super) struct Lookup<'a> {
+    pub(super) session: &'a Session,
+    warning: Once,
+}
+
+impl<'a> Lookup<'a> {
+    pub(super) fn new(session: &'a Session) -> Self {
+        Self { session, warning: Once::new() }
+    }
+
+    /// Whether the table is empty.
+    pub(super) async fn is_empty(
+        &self,
+        table: &Table,
+        retries: Retries,
+    ) -> Result<bool, CopyError> {
+        let key = list(table.key(Role::Clustering));
+        let select = format!("SELECT {key} FROM {} LIMIT 1", table.path());
+        let request = Request::from(select).idempotent();
+        Ok(retries.of(|| self.read(request.clone(), false)).await?.rows.is_empty())
+    }
+
+    /// Executes a read. After a write that got no response, it `needs_all` replicas at any level.
+    pub(super) async fn read(
+        &self,
+        request: Request,
+        needs_all: bool,
+    ) -> Result<Answer, ExecuteError> {
+        let own = self.session.consistency();
+        let level = if needs_all { Consistency::All } else { seeing(own) };
+        match self.session.execute(request.clone().at(level)).await {
+            Err(ExecuteError::Server(error))
+                if seeing(own) != own
+                    && matches!(error.kind, ServerErrorKind::Unavailable { .. }) => {}
+            outcome => return outcome,
+        }
+        let level = if own == Consistency::Any { Consistency::One } else { own };
+        let answer = self.session.execute(request.at(level)).await?;
+        self.warning.call_once(|| {
+            warn(&format!(
+                "not all replicas are available, so COPY looks for existing rows at {level}: a \
+                 version that it misses stays as a sibling"
+            ));
+        });
+        Ok(answer)
+    }
+}
