@@ -1,7 +1,8 @@
 //! Runs the `.cql` files of `node.init_dir` on a new data directory.
 //!
 //! Each file runs in a `starling shell` process of its own, so it can use the shell's commands and
-//! paths relative to its directory.
+//! paths relative to its directory. The shell starts at ONE, as cqlsh does, because the node is
+//! alone and a keyspace may ask for several replicas.
 //!
 //! The file [`MARK`] is written before the store is created. It is empty until the first file
 //! starts, then lists the started files, and is removed after the last one.
@@ -9,7 +10,7 @@
 //! Invariant: a directory whose mark names a file never serves, with or without `node.init_dir`.
 
 use std::fs::{self, File};
-use std::io::Write as _;
+use std::io::{self, Write as _};
 use std::net::SocketAddr;
 use std::os::unix::process::CommandExt as _;
 use std::path::{self, Path, PathBuf};
@@ -81,6 +82,10 @@ impl InitFiles {
                 )
             })?;
         }
+        // The check fails if the last file has changed the password of `admin`.
+        if let Err(error) = self.warn_of_quorums(port.address).await {
+            tracing::info!("cannot check the replication factors: {error:#}");
+        }
         remove_mark(&self.data_dir)?;
         // An error means that the node is stopping.
         _ = port.done.send(());
@@ -93,23 +98,56 @@ impl InitFiles {
         writeln!(mark, "{}", file.display())?;
         mark.sync_all()?;
         tracing::info!("running {}", file.display());
+        let mut shell = self.shell(node);
+        // A shell whose output pipe is closed would skip the rest of its file without an error.
+        shell.arg("--file").arg(file).stdout(Stdio::null());
+        run_shell(shell).await
+    }
+
+    /// Warns of each keyspace with several replicas, because its quorum needs a second node.
+    async fn warn_of_quorums(&self, node: SocketAddr) -> Result<()> {
+        let select = "SELECT keyspace_name, replication FROM system_schema.keyspaces";
+        let (reader, writer) = io::pipe()?;
+        // The shell would block on a full pipe.
+        let rows = tokio::task::spawn_blocking(|| io::read_to_string(reader));
+        let mut shell = self.shell(node);
+        shell.args(["--format", "csv", "--execute", select]).stdout(writer).stderr(Stdio::null());
+        run_shell(shell).await?;
+        for (keyspace, replication) in rows.await??.lines().filter_map(|row| row.split_once(',')) {
+            // The map's text has a factor for the cluster, or one for each data center.
+            let values = replication.split(": '").filter_map(|rest| rest.split_once('\''));
+            let replicas: u32 = values.filter_map(|(value, _)| value.parse::<u32>().ok()).sum();
+            if replicas > 1 {
+                tracing::warn!(
+                    "keyspace {keyspace} has {replicas} replicas, but the cluster has one node: \
+                     QUORUM and IF will fail there; use ONE, or a replication factor of 1"
+                );
+            }
+        }
+        Ok(())
+    }
+
+    fn shell(&self, node: SocketAddr) -> Command {
         let mut command = Command::new("/proc/self/exe");
-        command.arg0("starling").args(["shell", &node.to_string(), "--file"]).arg(file);
+        command.arg0("starling").args(["shell", &node.to_string(), "--consistency", "ONE"]);
         if let Some(secret_file) = &self.secret_file {
             command.arg("--secret-file").arg(secret_file);
         }
         // These variables describe the user's login at some other cluster.
         command.env_remove("STARLING_USER").env_remove("STARLING_CA");
-        // A shell whose output pipe is closed would skip the rest of its file without an error.
-        command.current_dir(&self.directory).stdin(Stdio::null()).stdout(Stdio::null());
-        let mut shell = ShellProcess(command.spawn().context("cannot start a shell")?);
-        loop {
-            if let Some(status) = shell.0.try_wait()? {
-                ensure!(status.success(), "the shell ended with {status}");
-                return Ok(());
-            }
-            tokio::time::sleep(EXIT_POLL).await;
+        command.current_dir(&self.directory).stdin(Stdio::null());
+        command
+    }
+}
+
+async fn run_shell(mut command: Command) -> Result<()> {
+    let mut shell = ShellProcess(command.spawn().context("cannot start a shell")?);
+    loop {
+        if let Some(status) = shell.0.try_wait()? {
+            ensure!(status.success(), "the shell ended with {status}");
+            return Ok(());
         }
+        tokio::time::sleep(EXIT_POLL).await;
     }
 }
 

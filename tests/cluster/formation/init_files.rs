@@ -7,7 +7,9 @@ use harness::cluster::{READY_LIMIT, settle};
 use harness::{Client, Cluster, Node, admin, place};
 use tempfile::TempDir;
 
-const SCHEMA: &str = "CREATE KEYSPACE app;\nCREATE TABLE app.t (k text PRIMARY KEY);\n";
+const SCHEMA: &str = "CREATE KEYSPACE app WITH replication = \
+    {'class': 'SimpleStrategy', 'replication_factor': 3};\n\
+    CREATE TABLE app.t (k text PRIMARY KEY);\n";
 
 fn with_files(name: &str, files: &[(&str, &str)]) -> Result<(Cluster, TempDir)> {
     let directory = place::scratch("init")?;
@@ -15,7 +17,8 @@ fn with_files(name: &str, files: &[(&str, &str)]) -> Result<(Cluster, TempDir)> 
         fs::write(directory.path().join(name), text)?;
     }
     let setting = format!("node.init_dir={}", directory.path().display());
-    Ok((Cluster::builder(name).nodes(1).seeds(0).set(&setting).build()?, directory))
+    let builder = Cluster::builder(name).nodes(1).seeds(0).listed(&["QUORUM and IF will fail"]);
+    Ok((builder.set(&setting).build()?, directory))
 }
 
 fn expect_failure(node: &mut Node, message: &str) -> Result<()> {
@@ -28,10 +31,11 @@ fn expect_failure(node: &mut Node, message: &str) -> Result<()> {
 }
 
 #[test]
-fn the_files_run_once_in_order_before_the_port_opens_also_with_a_secret() -> Result<()> {
+fn the_files_run_once_in_order_at_one_before_the_port_opens_also_with_a_secret() -> Result<()> {
     let files = [
         ("2.cql", "COPY app.t FROM 'rows.csv';"),
         ("1.cql", SCHEMA),
+        ("3.cql", "CREATE KEYSPACE single;"),
         ("rows.csv", "tea\n"),
         (".hidden.cql", "not CQL;"),
     ];
@@ -41,12 +45,15 @@ fn the_files_run_once_in_order_before_the_port_opens_also_with_a_secret() -> Res
     node.use_secret(&secret);
     node.start()?;
     settle("the port to open", || Client::dial(node.address()))?;
-    assert_eq!(node.client()?.rows("SELECT k FROM app.t")?.texts("k")?, ["tea"]);
+    let rows = node.client()?.rows("SELECT k FROM app.t USING CONSISTENCY ONE")?;
+    assert_eq!(rows.texts("k")?, ["tea"]);
+    let log = node.log()?;
+    ensure!(log.matches("will fail").count() == 1 && log.contains("app has 3 replicas"), "{log}");
     node.client()?.run("DROP KEYSPACE app")?;
     node.kill()?;
     node.start()?;
     node.wait_ready(READY_LIMIT)?;
-    node.client()?.refusal("SELECT k FROM app.t")?;
+    node.client()?.refusal("SELECT k FROM app.t USING CONSISTENCY ONE")?;
     cluster.finish()
 }
 
@@ -56,8 +63,8 @@ fn a_failing_file_is_named_with_its_line_and_its_directory_never_serves() -> Res
     let node = cluster.node(0);
     expect_failure(node, "has no .cql files")?;
     let file = directory.path().join("1.cql");
-    fs::write(&file, format!("{SCHEMA}SELECT * FROM app.missing;"))?;
-    expect_failure(node, "1.cql, line 3")?;
+    fs::write(&file, format!("{SCHEMA}CONSISTENCY QUORUM;\nSELECT * FROM app.t;"))?;
+    expect_failure(node, "1.cql, line 4")?;
     fs::write(&file, SCHEMA)?;
     expect_failure(node, "half initialized")?;
     node.set("node.init_dir=");
