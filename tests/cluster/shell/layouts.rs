@@ -1,4 +1,4 @@
-//! Terminals get layouts with node names that fit in 100 columns. Scripts get the complete ones.
+//! Terminals get layouts that fit in 100 columns, and scripts get the complete ones.
 
 use std::process::Command;
 
@@ -16,7 +16,7 @@ fn ensure_fits(text: &str) -> Result<()> {
 
 #[test]
 fn terminals_get_narrow_layouts_and_scripts_keep_theirs() -> Result<()> {
-    let cluster = Cluster::builder("layouts").set_on(0, "node.name=north1").start()?;
+    let cluster = Cluster::builder("layouts").start()?;
     cluster.define(&[
         "CREATE KEYSPACE zoo WITH replication = \
          {'class': 'SimpleStrategy', 'replication_factor': 3}",
@@ -28,7 +28,7 @@ fn terminals_get_narrow_layouts_and_scripts_keep_theirs() -> Result<()> {
 
     let ring = ask(&mut shell, "SHOW RING")?;
     ensure_fits(&ring)?;
-    assert_eq!(ring.matches(" | datacenter1 | rack1 | up").count(), 3, "{ring}");
+    assert_eq!(ring.matches(":7000 | datacenter1 | rack1 | up").count(), 3, "{ring}");
     ensure!(ring.contains("86 | 33.6% |") && ring.contains("85 | 33.2% |"), "{ring}");
     assert_eq!(script("SHOW RING")?.lines().count(), 2 + 256);
     assert_eq!(script("SHOW RING ALL")?, script("SHOW RING")?);
@@ -39,27 +39,12 @@ fn terminals_get_narrow_layouts_and_scripts_keep_theirs() -> Result<()> {
     assert_eq!(first_keyspace(ask(&mut shell, "\\d")?).as_deref(), Some("zoo"));
     assert_eq!(first_keyspace(script("\\d")?).as_deref(), Some("system"));
 
-    let insert = "INSERT INTO zoo.pets (name, age) VALUES ('tom', 1) USING CONSISTENCY ALL";
-    script(insert)?;
-    script(&insert.replace('1', "2"))?;
-    script("CREATE INDEX ON zoo.pets (age)")?;
-    let label = format!("north1 ({host}");
-    for shown in ["HOST", "RING", "REPAIR", "INDEXES", "REPLICAS zoo.pets 'tom'"] {
-        let line = format!("SHOW {shown}");
-        let seen = ask(&mut shell, &line)?;
-        ensure!(seen.contains(&label) && !script(&line)?.contains(&label), "{seen}");
-    }
-    let select = "SELECT * FROM zoo.pets;";
-    let seen = ask(&mut shell, select)?;
-    ensure!(seen.contains(&format!(" at {label}:7000)")), "{seen}");
-    ensure!(script(select)?.contains(&format!(" at {host}:7000")));
-
     ask(&mut shell, "TRACING ON")?;
     let trace = ask(&mut shell, "INSERT INTO zoo.pets (name, age) VALUES ('rex', 3);")?;
     ensure_fits(&trace)?;
     let times = trace.lines().filter_map(|line| line.split_once('|')?.0.trim().parse().ok());
     let times: Vec<f64> = times.collect();
-    ensure!(times.len() > 5 && times.is_sorted() && trace.contains(&label), "{trace}");
+    ensure!(times.len() > 5 && times.is_sorted(), "{trace}");
     let session = trace.lines().find_map(|line| line.strip_prefix("Tracing session: "));
     let whole = script(&format!("SHOW SESSION {}", session.context("no trace id")?))?;
     ensure!(whole.contains("| source_elapsed | client"), "{whole}");
@@ -76,5 +61,27 @@ fn terminals_get_narrow_layouts_and_scripts_keep_theirs() -> Result<()> {
     let refused = starling(&["shell", &host, "-e", "\\node kill 1"])?;
     assert_eq!(refused.status.code(), Some(1));
     ensure!(refused.stderr.contains("only in the shell of `starling playground`"), "{refused:?}");
+    cluster.finish()
+}
+
+#[test]
+fn terminals_get_the_names_of_nodes_and_scripts_do_not() -> Result<()> {
+    let builder = Cluster::builder("names").set_on(0, "node.name=north1");
+    let table = "CREATE TABLE app.t (k int PRIMARY KEY, v int)";
+    let cluster = builder.start_app(&[table, "CREATE INDEX ON app.t (v)"])?;
+    let home = place::scratch("names")?;
+    let host = cluster.addresses()[0].to_string();
+    let script = |line: &str| succeed(&["shell", &host, "-e", line]);
+    for v in 0..2 {
+        script(&format!("INSERT INTO app.t (k, v) VALUES (1, {v})"))?;
+    }
+    let mut shell = person(&host, home.path())?;
+    let label = format!("north1 ({host}");
+    let shows = ["HOST", "RING", "REPAIR", "INDEXES", "REPLICAS app.t 1"];
+    let selects = ["SELECT * FROM app.t;", "TRACING ON; SELECT * FROM app.t WHERE k = 2;"];
+    for line in shows.map(|it| format!("SHOW {it}")).into_iter().chain(selects.map(String::from)) {
+        let seen = ask(&mut shell, &line)?;
+        ensure!(seen.contains(&label) && !script(&line)?.contains(&label), "{seen}");
+    }
     cluster.finish()
 }
