@@ -106,6 +106,9 @@ def connect(
         # By default, a hung node delays each new statement, and reconnecting takes up to 10 min.
         "prepare_on_all_hosts": False,
         "reconnection_policy": ExponentialReconnectionPolicy(0.2, 5, max_attempts=None),
+        # Each attempt to reach a silent node blocks a thread, and so does a wait for schema
+        # agreement. With the default of two, a statement's first use on a node queues behind them.
+        "executor_threads": 64,
     }
     points = [contact_point(it) for it in (host, *hosts)]
     options = defaults | options
