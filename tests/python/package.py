@@ -7,6 +7,7 @@ Prints the number of tests that have passed.
 
 import contextlib
 import itertools
+import math
 import os
 import socket
 import subprocess
@@ -235,6 +236,17 @@ class Rows(unittest.TestCase):
         ]:
             self.assertRaisesRegex(kind, text, call)
         self.assertEqual(list(carts.find()), [])
+
+    def test_a_level_that_needs_more_members_is_not_retried(self):
+        replication = {"class": "SimpleStrategy", "replication_factor": 3}
+        db.execute(f"CREATE KEYSPACE wide WITH replication = {replication}")
+        db.execute("CREATE TABLE wide.t (k int PRIMARY KEY, n int) WITH conflict = 'merge'")
+        table = starling.wrap(db.session, timeout=30, retry_for=math.inf).table("wide.t")
+        for sloppy in False, True:
+            with self.assertRaisesRegex(starling.NotApplied, "can never be met") as caught:
+                table.change(1, assign(n=1), sloppy=sloppy)
+            self.assertNotIn("sloppy", str(caught.exception))
+        self.assertIsNone(table.using(sloppy=True).get(1))
 
     def test_a_wrapped_session_keeps_its_settings(self):
         name = f"app.{create()}"

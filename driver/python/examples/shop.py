@@ -1,6 +1,6 @@
 """A web shop whose carts stay writable while nodes are down, and lose no edit.
 
-Start the playground or Compose, and then:
+Start the playground, Compose or the test container, and then:
 
     pip install ./driver/python flask gunicorn
     cd driver/python/examples
@@ -22,9 +22,7 @@ from flask.typing import ResponseReturnValue as Response
 
 import starling
 
-SCHEMA = [
-    """CREATE KEYSPACE IF NOT EXISTS webshop
-       WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}""",
+TABLES = [
     """CREATE TABLE IF NOT EXISTS webshop.carts (who text PRIMARY KEY, items set<text>,
        address text) WITH conflict = 'merge' AND sloppy_quorum = true""",
     """CREATE TABLE IF NOT EXISTS webshop.orders (who text, id uuid, items set<text>,
@@ -49,7 +47,10 @@ OR = "  or  "  # No saved address has two spaces in a row.
 
 app = Flask(__name__)
 db = starling.connect(*os.environ.get("SHOP_HOSTS", "127.0.0.1").split(","), retry_for=15)
-for statement in SCHEMA:
+replicas = min(len(db.session.cluster.metadata.all_hosts()), 3)  # Nodes that are down count too.
+replication = {"class": "SimpleStrategy", "replication_factor": replicas}
+db.execute(f"CREATE KEYSPACE IF NOT EXISTS webshop WITH replication = {replication}")
+for statement in TABLES:
     db.execute(statement)
 # The rule shows concurrent addresses side by side, until the customer saves one.
 carts = db.table("webshop.carts", address=lambda values: OR.join(sorted(set(values))))

@@ -9,7 +9,7 @@ from itertools import chain, groupby, islice, zip_longest
 from typing import Any, NamedTuple
 
 from ._errors import Conflict, NotApplied
-from ._requests import Client, Request, is_invalid, is_unavailable
+from ._requests import Client, Request, is_invalid, is_level_impossible, is_unavailable
 from ._schema import Schema, parse_name, quote, quoted, where
 from ._serialized import fields, serialized
 from ._values import CausalSet, Row, Rule, merge, newest, union
@@ -77,7 +77,7 @@ class Reader:
             try:
                 return self.at(level).read(key, since=since, waits_for_nodes=False)
             except NotApplied as error:
-                if not is_unavailable(error):
+                if not (is_unavailable(error) or is_level_impossible(error.__cause__)):
                     raise
                 self.client.warn([f"a sloppy read of {self.schema.name} may be old or empty"])
         return StoredRow(self.schema, [])

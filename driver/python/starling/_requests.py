@@ -91,7 +91,7 @@ class Attempts:
         """Pauses before the next attempt, or raises the outcome of all attempts."""
         cause = error.__cause__
         self.unknown += isinstance(error, OutcomeUnknown)
-        is_transient |= isinstance(cause, _TRANSIENT)
+        is_transient |= isinstance(cause, _TRANSIENT) and not is_level_impossible(cause)
         if is_transient and self.unknown <= self._repeats and time.monotonic() < self.deadline:
             self.pause()
         elif self.unknown:
@@ -180,7 +180,7 @@ class Client:
             result = future.result()
         except Exception as cause:
             self._preferred = None
-            if isinstance(cause, _OF_NODE):
+            if isinstance(cause, _OF_NODE) and not is_level_impossible(cause):
                 self.connection.redial()
                 for host in future.attempted_hosts:
                     self.connection.router.avoid(host)
@@ -244,7 +244,14 @@ def is_invalid(error: Error, beginning: str = "") -> bool:
 def is_unavailable(error: Error) -> bool:
     """Whether too few nodes are live, or none that has the history of the request's context."""
     lacks_history = "no live replica has all writes" in str(error)
-    return lacks_history or isinstance(error.__cause__, cassandra.Unavailable)
+    cause = error.__cause__
+    lacks_nodes = isinstance(cause, cassandra.Unavailable) and not is_level_impossible(cause)
+    return lacks_history or lacks_nodes
+
+
+def is_level_impossible(cause: BaseException | None) -> bool:
+    """Whether the cluster has too few members for the level, even if all of them are live."""
+    return isinstance(cause, cassandra.Unavailable) and "can never be met" in str(cause)
 
 
 def _level(name: str) -> str:
