@@ -1,7 +1,7 @@
 //! The Python package and its web shop while nodes are down.
 //!
-//! `tests/python/package_outages.py` has the scenarios. It prints which nodes to kill or to start,
-//! and waits for a line in response.
+//! `tests/python/package_outages.py` has the scenarios. It prints which nodes to kill, pause or
+//! start, and waits for a line in response.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::process::{Child, Stdio};
@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use harness::python::{self, Python};
-use harness::{Cluster, place, wait};
+use harness::{Cluster, Node, place, wait};
 
-const LIBRARIES: &str = "flask==3.1.3 gunicorn==27.0.1 pandas==3.1.2";
+pub(crate) const LIBRARIES: &str = "flask==3.1.3 gunicorn==27.0.1 pandas==3.1.2";
 const INSTALL_LIMIT: Duration = Duration::from_mins(5);
 
 #[test]
@@ -24,6 +24,15 @@ fn the_shop_under_gunicorn_loses_no_addition_with_two_of_five_nodes_down() -> Re
 fn a_causal_handle_reads_its_writes_from_a_stale_replica() -> Result<()> {
     let builder = Cluster::builder("python-levels").keeping_replicas_stale().nodes(2);
     run_scenario("levels", builder.start()?)
+}
+
+#[test]
+fn only_local_levels_fail_with_their_data_center() -> Result<()> {
+    let mut builder = Cluster::builder("python-centers").shipped_timeouts().nodes(5);
+    for (node, name) in ["north", "north", "south", "south", "south"].iter().enumerate() {
+        builder = builder.set_on(node, &format!("node.datacenter={name}"));
+    }
+    run_scenario("datacenters", builder.start()?)
 }
 
 /// Installs the package's wheel outside the checkout, and runs a scenario there.
@@ -57,7 +66,12 @@ fn serve_requests(script: &mut Child, cluster: &mut Cluster) -> Result<()> {
             }
             let live = cluster.running().count();
             cluster.wait_alive_count(live.try_into()?)?;
+        } else if let Some(nodes) = request.strip_prefix("pause ") {
+            for node in nodes.split(' ') {
+                cluster.node(node.parse()?).pause()?;
+            }
         } else if request == "start" {
+            cluster.running().try_for_each(Node::resume)?;
             cluster.start_all()?;
             cluster.wait_ready()?;
         } else {

@@ -1,8 +1,8 @@
 """The package `starling` and its web shop while nodes are down.
 
-usage: package_outages.py shop|levels NODE…
+usage: package_outages.py shop|levels|datacenters NODE…
 
-`tests/long/python_outages.rs` kills and starts the nodes that this script prints.
+`tests/long/python_outages.rs` kills, pauses and starts the nodes that this script prints.
 """
 
 import contextlib
@@ -24,7 +24,8 @@ from urllib.parse import urlencode
 
 import numpy
 import pandas
-from cassandra.policies import WhiteListRoundRobinPolicy
+from cassandra.cluster import EXEC_PROFILE_DEFAULT, ExecutionProfile
+from cassandra.policies import DCAwareRoundRobinPolicy, WhiteListRoundRobinPolicy
 from timeouts import TIMEOUTS
 
 import starling
@@ -43,6 +44,13 @@ def nodes(request):
 def wait_until(condition):
     while not condition():
         time.sleep(0.2)
+
+
+def in_child(function):
+    child = get_context("fork").Process(target=function, daemon=True)
+    child.start()
+    child.join()
+    check.assertEqual(child.exitcode, 0)
 
 
 @contextlib.contextmanager
@@ -144,12 +152,7 @@ def shop():
         strict = starling.wrap(db.session, retry_for=2).table("webshop.carts")
         with check.assertRaisesRegex(starling.NotApplied, "sloppy=True"):
             for customer in customers:
-                try:
-                    strict.get(customer.name)
-                except starling.NotApplied as error:
-                    # Soon after a kill, a read can time out in cassandra-driver with this message.
-                    if "Connection defunct" not in str(error):
-                        raise
+                strict.get(customer.name)
         add("jam", "milk")
         # With all replicas down, the edit of an empty row must not replace what the form has read.
         nodes(f"kill {third}")
@@ -194,10 +197,7 @@ def levels():
         wait_until(lambda: len(parent.session.get_pool_state()) == 2)
         nodes("kill 1")
         # The child of a fork connects although its contact point is down.
-        child = get_context("fork").Process(target=parent.execute, args=[LOCAL], daemon=True)
-        child.start()
-        child.join()
-        check.assertEqual(child.exitcode, 0)
+        in_child(lambda: parent.execute(LOCAL))
     for _, causal, contexts in handles:
         for key in range(30):
             causal.put(key, n=7)
@@ -213,7 +213,56 @@ def levels():
     db.close()
 
 
+def coordinator(db, level="QUORUM"):
+    return db.execute("SELECT data_center FROM system.local", consistency=level)[0].data_center
+
+
+def datacenters():
+    """The first two nodes are in the north, and the others in the south."""
+    patient = {"timeout": 600, "idle_heartbeat_interval": 0}
+    db = starling.connect(NODES[0], NODES[2], **patient, **TIMEOUTS)
+    hasty = starling.wrap(db.session, retry_for=0)
+    check.assertEqual({coordinator(hasty, "LOCAL_ONE") for _ in NODES}, {"north"})
+    replication = {"class": "SimpleStrategy", "replication_factor": 5}
+    db.execute(f"CREATE KEYSPACE app WITH replication = {replication}")
+    columns = "k int PRIMARY KEY, items set<int>"
+    db.execute(f"CREATE TABLE app.sets ({columns}) WITH conflict = 'merge' AND cdc = true")
+    sets = db.table("app.sets")
+    changes = sets.follow(next(sets.follow()).position)
+    profiles = {EXEC_PROFILE_DEFAULT: ExecutionProfile(DCAwareRoundRobinPolicy())}
+    pinned = starling.connect(NODES[0], execution_profiles=profiles, retry_for=0, **TIMEOUTS)
+
+    def add(item):
+        sets.change(0, lambda row: row.items.add(item))
+        next(page for page in changes for row in page.rows if item in row.items)
+
+    def stays_local():
+        check.assertEqual(coordinator(db), "south")
+        local = starling.wrap(db.session, retry_for=0)
+        for level in "LOCAL_ONE", "LOCAL_QUORUM", "LOCAL_SERIAL":
+            check.assertRaisesRegex(starling.NotApplied, "any hosts", coordinator, local, level)
+
+    with db, pinned:
+        with db.lock("across", ttl=600, table="app.locks"):
+            add(1)
+            nodes("kill 0 1")
+            add(2)
+        stays_local()
+        in_child(stays_local)
+        check.assertRaises(starling.NotApplied, coordinator, pinned)
+        with starling.connect(NODES[0], NODES[2], **TIMEOUTS) as late:
+            check.assertEqual(coordinator(late, "LOCAL_ONE"), "south")
+        nodes("start")
+        wait_until(lambda: len(db.session.get_pool_state()) == len(NODES))
+        wait_until(lambda: {coordinator(db) for _ in NODES} == {"north"})
+        # No timeout ends these reads. Only the probes can find the south.
+        nodes("pause 0 1")
+        add(3)
+        nodes("start")
+        check.assertEqual(sets.get(0).items, {1, 2, 3})
+
+
 signal.signal(signal.SIGALRM, lambda *_: check.fail("the scenario has timed out"))
 signal.alarm(300)
 assert Path(starling.__file__).resolve().is_relative_to(Path.cwd())
-{"shop": shop, "levels": levels}[SCENARIO]()
+{"shop": shop, "levels": levels, "datacenters": datacenters}[SCENARIO]()

@@ -8,6 +8,7 @@ import threading
 import time
 import weakref
 from collections.abc import Iterator
+from concurrent.futures import as_completed
 from contextlib import ExitStack, suppress
 from functools import lru_cache, partial
 from typing import Any
@@ -15,9 +16,11 @@ from typing import Any
 from cassandra import DriverException
 from cassandra.cluster import EXEC_PROFILE_DEFAULT, Cluster, NoHostAvailable, Session
 from cassandra.connection import DefaultEndPoint, EndPoint
+from cassandra.policies import HostDistance
 from cassandra.protocol import PrepareMessage
 from cassandra.query import PreparedStatement, tuple_factory
 
+from ._balancing import LocalFirstPolicy, unwrapped
 from ._errors import NotApplied
 from ._stalls import Router, send_message
 
@@ -47,7 +50,9 @@ class Connection:
                     # The contact points may be down by now, so add the nodes that the parent used.
                     used = (host.endpoint for host in self._session.get_pool_state())
                     points = [*self._session.cluster.contact_points, *used]
-                    session = open_session(points, self._options, self.keyspace)
+                    policy = unwrapped(self.profile.load_balancing_policy)
+                    local_dc = getattr(policy, "local_dc", None)
+                    session = open_session(points, self._options, self.keyspace, local_dc)
                     session.cluster._user_types.update(self._session.cluster._user_types)
                     self._use(session)
         return self._session
@@ -119,10 +124,18 @@ class Connection:
             self._dialing.release()
 
 
-def open_session(points: list[Any], options: dict[str, Any], keyspace: str | None) -> Session:
+def open_session(
+    points: list[Any], options: dict[str, Any], keyspace: str | None, local_dc: str | None = None
+) -> Session:
     with ExitStack() as cleanup:
         try:
-            session = cleanup.enter_context(Cluster(points, **options)).connect()
+            cluster = cleanup.enter_context(Cluster(points, **options))
+            _replace_default_policy(cluster, options, local_dc)
+            session = cluster.connect()
+            # That has waited for any one node, but a local level needs a local one.
+            for _ in as_completed(session._initial_connect_futures):
+                if HostDistance.LOCAL in map(cluster.profile_manager.distance, [*session._pools]):
+                    break
             if keyspace is not None:
                 session.set_keyspace(keyspace)
         except (NoHostAvailable, DriverException) as cause:
@@ -143,6 +156,16 @@ def contact_point(host: Any) -> Any:
     if not (port.isdecimal() and 0 < int(port) < 65536):
         raise ValueError(f"invalid port in {host!r}: expected a number from 1 to 65535")
     return name.strip("[]"), int(port)
+
+
+def _replace_default_policy(cluster: Cluster, options: Any, local_dc: str | None) -> None:
+    """Works in place, because a policy among the options forbids profiles or legacy settings."""
+    profile = (options.get("execution_profiles") or {}).get(EXEC_PROFILE_DEFAULT)
+    if options.get("load_balancing_policy") or profile and profile._load_balancing_policy_explicit:
+        return
+    policy = cluster.profile_manager.default.load_balancing_policy
+    if getattr(unwrapped(policy), "local_dc", None) == "":  # Or else it was assigned later.
+        policy._child_policy = LocalFirstPolicy(local_dc)
 
 
 def _prepare(session: Session, router: Router, cql: str) -> PreparedStatement:

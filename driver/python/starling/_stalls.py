@@ -20,15 +20,16 @@ from cassandra.cluster import ResponseFuture, Session
 from cassandra.pool import Host
 from cassandra.protocol import QueryMessage
 
+from ._balancing import LocalFirstPolicy, is_local, unwrapped
 from ._health import AVOID_MAX_S, LATE_MIN_S, LATE_SCAN_S, PROBE_INTERVAL_S, NodeHealth, Standing
 
 # It needs no permission, no disk and no other node.
 PROBE = "SELECT key FROM system.local"
 
 _SERIAL = (ConsistencyLevel.SERIAL, ConsistencyLevel.LOCAL_SERIAL)
-_LOCAL = (ConsistencyLevel.LOCAL_ONE, ConsistencyLevel.LOCAL_QUORUM, ConsistencyLevel.LOCAL_SERIAL)
 # These choose a set of nodes. With any other policy, the order may matter to the application.
 _ROUND_ROBIN = (
+    LocalFirstPolicy,
     policies.RoundRobinPolicy,
     policies.DCAwareRoundRobinPolicy,
     policies.WhiteListRoundRobinPolicy,
@@ -49,9 +50,7 @@ class Router:
         self._session = session
         self._balancer = balancer
         self._nodes: dict[Host, NodeHealth] = {}
-        while type(balancer) in (policies.TokenAwarePolicy, policies.DefaultLoadBalancingPolicy):
-            balancer = balancer._child_policy
-        self._detects_stalls = type(balancer) in _ROUND_ROBIN
+        self._detects_stalls = type(unwrapped(balancer)) in _ROUND_ROBIN
 
     def send(self, start: Start, statement: Any, preferred: Host | None = None) -> ResponseFuture:
         """Returns the future whose result counts. `statement` is `None` for a PREPARE."""
@@ -62,21 +61,22 @@ class Router:
             first = start(None)
         if not (self._detects_stalls and first.attempted_hosts):
             return first
-        host = first.attempted_hosts[0]
+        origin = host = first.attempted_hosts[0]
+        futures = {origin: first}
         ended = SimpleQueue[Host]()
-        self._report(first, host, sent, ended)
-        first.add_errback(lambda _: ended.put(host))
-        has_stalled = self._stalls(statement, host, sent, ended)
-        if has_stalled and _is_repeatable(statement, self._session.keyspace):
-            others = [it for it in self._plan(statement, host) if it != host]
-            other = min(others, key=self._standing, default=None)
-            if other and self._standing(other) < Standing.STALLED:
-                # The copy's error never counts, because the stall may end at any moment.
-                copy = start(other)
-                self._report(copy, other, time.monotonic(), ended)
-                if ended.get() == other:
-                    return copy
-        return first
+        self._report(first, origin, sent, ended)
+        # A copy's error never counts, because the stall may end at any moment.
+        first.add_errback(lambda _: ended.put(origin))
+        while not (responder := self._wait(statement, host, sent, ended)):
+            others = [it for it in self._plan(statement, origin) if it not in futures]
+            host = min(others, key=self._standing, default=None)
+            has_other = host and self._standing(host) < Standing.STALLED
+            if not (has_other and _is_repeatable(statement, self._session.keyspace)):
+                return futures[ended.get()]
+            sent = time.monotonic()
+            futures[host] = start(host)
+            self._report(futures[host], host, sent, ended)
+        return futures[responder]
 
     def avoid(self, host: Host) -> None:
         """Avoids a node after an error that another coordinator may not have."""
@@ -93,6 +93,9 @@ class Router:
         return self._health(host).standing(time.monotonic())
 
     def _coordinator(self, statement: Any, preferred: Host | None) -> Host | None:
+        if preferred and is_local(statement):
+            is_remote = self._balancer.distance(preferred) != policies.HostDistance.LOCAL
+            preferred = None if is_remote else preferred
         # The preferred node has just responded, while a sound one may have stalled unnoticed.
         if preferred and self._standing(preferred) <= Standing.AVOIDED:
             return preferred
@@ -110,7 +113,7 @@ class Router:
         """Returns the connected nodes of the policy's plan. A local level keeps its data center."""
         hosts = self._balancer.make_query_plan(self._session.keyspace, statement)
         plan = [host for host in hosts if self._is_connected(host)]
-        if plan and statement and statement.consistency_level in _LOCAL:
+        if plan and is_local(statement):
             return [host for host in plan if host.datacenter == (beside or plan[0]).datacenter]
         return plan
 
@@ -129,24 +132,27 @@ class Router:
 
         future.add_callback(succeeded)
 
-    def _stalls(self, statement: Any, host: Host, sent: float, ended: SimpleQueue[Host]) -> bool:
-        """Waits for a request, and returns whether its node has stalled before it ended."""
+    def _wait(self, statement: Any, host: Host, sent: float, ended: SimpleQueue[Host]) -> Any:
+        """Returns the node that has ended a request, or `None` if `host` has stalled before."""
         health = self._health(host)
         pause = LATE_MIN_S
         while True:
             with suppress(Empty):
-                ended.get(timeout=pause)
-                return False
+                return ended.get(timeout=pause)
             now = time.monotonic()
             silence = now - max(sent, health.last_response)
             if health.is_stalled and (silence >= LATE_SCAN_S or not _may_scan(statement)):
-                return True
+                return None
             remaining = health.patience() - silence
-            has_others = len(self._session._pools) > 1
-            if remaining <= 0 and has_others and not health.prober.locked():
-                with suppress(RuntimeError):  # The process is exiting, or has too many threads.
-                    threading.Thread(target=self._watch, args=(host, health), daemon=True).start()
+            if remaining <= 0 and len(self._session._pools) > 1:
+                self._suspect(host)
             pause = max(min((now - sent) / 4, PROBE_INTERVAL_S), remaining)
+
+    def _suspect(self, host: Host) -> None:
+        health = self._health(host)
+        if not health.prober.locked():
+            with suppress(RuntimeError):  # The process is exiting, or has too many threads.
+                threading.Thread(target=self._watch, args=(host, health), daemon=True).start()
 
     def _watch(self, host: Host, health: NodeHealth) -> None:
         """Probes a node until it is no longer avoided."""
@@ -194,6 +200,8 @@ class Router:
         sent = time.monotonic()
         ended = self._probe(other, self._health(late))
         is_prompt = ended.wait(max(self._health(other).limit, limit_min))
+        if not is_prompt and other.datacenter == late.datacenter:
+            self._suspect(other)  # A whole data center may have stalled.
         # If a delay of all nodes has just ended, the first probe's response is about to arrive.
         time.sleep(time.monotonic() - sent)
         return is_prompt and self._is_connected(other)
