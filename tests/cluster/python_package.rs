@@ -46,6 +46,11 @@ fn a_write_whose_response_is_lost_is_applied_once() -> Result<()> {
 }
 
 #[test]
+fn the_manuals_settings_make_cassandra_driver_repeat_no_write() -> Result<()> {
+    run_class_on(2, "advised_settings.py", "Heartbeats")
+}
+
+#[test]
 fn a_paused_node_is_avoided() -> Result<()> {
     let python = Python::with_starling()?;
     let cluster = Cluster::builder("python-paused").shipped_timeouts().nodes(3).start()?;
@@ -72,10 +77,14 @@ fn a_role_logs_in_over_tls() -> Result<()> {
     cluster.finish()
 }
 
-/// Runs one class of tests in a script of `tests/python/`.
 fn run_class(script: &str, class: &str) -> Result<()> {
+    run_class_on(1, script, class)
+}
+
+/// Runs one class of tests in a script of `tests/python/`.
+fn run_class_on(nodes: usize, script: &str, class: &str) -> Result<()> {
     let python = Python::with_starling()?;
-    let cluster = Cluster::builder("python-package").nodes(1).start()?;
+    let cluster = Cluster::builder("python-package").nodes(nodes).start()?;
     cluster.define_app(1, &[])?;
     let program = place::binary()?.display().to_string();
     let arguments = [cluster.addresses()[0].to_string(), program, class.to_owned()];
