@@ -49,7 +49,7 @@ use std::sync::Arc;
 
 use crate::faults::Faults;
 use cache::row_cache::RowCache;
-use directory::{DataDirectory, DirectoryError};
+use directory::{DataDirectory, Directory, DirectoryError};
 use engine::{Engine, EngineError};
 use identity::{Identity, IdentityError};
 use rocks::RocksOptions;
@@ -93,14 +93,9 @@ pub enum OpenError {
     /// The store's identity cannot be determined.
     #[error(transparent)]
     Identity(#[from] IdentityError),
-}
-
-impl OpenError {
-    /// Whether the store is damaged, so that the next start salvages it.
-    pub fn is_damage(&self) -> bool {
-        use IdentityError::Engine;
-        matches!(self, Self::Identity(Engine(EngineError::Corrupt { .. })))
-    }
+    /// Damage was found after the engine had opened. The next start salvages the store.
+    #[error("the store is damaged: {reason}")]
+    Damaged { reason: String },
 }
 
 /// Opens the store in the data directory `path`, and creates the directory if it is missing. A
@@ -122,10 +117,7 @@ pub fn open(
     let salvage = Salvage::of(directory.path(), directory.rows_path(), options);
     let engine: Arc<dyn Engine> = Arc::new(salvage.open()?);
     directory::keep_space_for_next_start(path, engine.maintenance().space()?.free_bytes);
-    let first_sequence = engine.sequence();
-    let identity = Identity::boot(engine.as_ref(), Box::new(directory), fresh)?;
-    let writer = Writer::boot(engine.as_ref(), identity.store_identity(), first_sequence, fresh())?;
-    Ok(OpenStore { engine, identity, writer, first_sequence, cache: None })
+    boot(engine, Box::new(directory), fresh)
 }
 
 /// Opens the store on a simulated disk, for tests of whole nodes.
@@ -134,10 +126,24 @@ pub fn open_in_memory(
     fresh: &mut dyn FnMut() -> u128,
 ) -> Result<OpenStore, OpenError> {
     identity::refuse_newer_format(disk)?;
-    let engine: Arc<dyn Engine> = Arc::new(disk.open());
+    boot(Arc::new(disk.open()), Box::new(disk.clone()), fresh)
+}
+
+/// Reads the store's identity and its writer id, and records the start.
+fn boot(
+    engine: Arc<dyn Engine>,
+    files: Box<dyn Directory>,
+    fresh: &mut dyn FnMut() -> u128,
+) -> Result<OpenStore, OpenError> {
+    // Compactions are running already. One that finds damage fails whichever write comes next.
+    let damage = engine.maintenance().watch_damage();
+    let explain =
+        |error| damage.borrow().clone().map_or(error, |reason| OpenError::Damaged { reason });
     let first_sequence = engine.sequence();
-    let identity = Identity::boot(engine.as_ref(), Box::new(disk.clone()), fresh)?;
-    let writer = Writer::boot(engine.as_ref(), identity.store_identity(), first_sequence, fresh())?;
+    let identity = Identity::boot(engine.as_ref(), files, fresh);
+    let identity = identity.map_err(|error| explain(error.into()))?;
+    let writer = Writer::boot(engine.as_ref(), identity.store_identity(), first_sequence, fresh());
+    let writer = writer.map_err(|error| explain(error.into()))?;
     Ok(OpenStore { engine, identity, writer, first_sequence, cache: None })
 }
 

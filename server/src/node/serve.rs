@@ -282,7 +282,7 @@ async fn open(
     };
     let open = move || store::open(&path, &options, &mut { fresh });
     let opened = match tokio::task::spawn_blocking(open).await? {
-        Err(error) if error.is_damage() => {
+        Err(error @ store::OpenError::Damaged { .. }) => {
             tracing::error!(%error, "the store cannot be opened");
             return Ok(None);
         }

@@ -1,12 +1,15 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use schema::Order;
 use tempfile::TempDir;
 
 use super::*;
+use crate::store::directory::DataDirectory;
 use crate::store::engine::{Batch, Durability, Recovery};
+use crate::store::{self, OpenError};
 
 const ROWS: u32 = 20_000;
 
@@ -114,6 +117,31 @@ fn an_intact_store_is_not_salvaged() {
     assert_eq!(engine.maintenance().recovery(), Recovery::Whole);
     assert_eq!(rows(&engine).len(), ROWS as usize);
     assert_eq!(home.names(), ["rows"]);
+}
+
+#[test]
+fn damage_that_a_compaction_finds_during_a_start_leads_to_a_salvage() {
+    // A start draws a random number before each of its two writes.
+    for damaged_before in [1, 2] {
+        let home = Home::filled();
+        let start = || store::open(home.directory.path(), &home.options, &mut || 1).unwrap();
+        drop(start());
+        spoil(&home.files("sst").pop().unwrap(), 10_000, 1);
+        let engine = Arc::new(home.open());
+        let files = DataDirectory::lock(home.directory.path()).unwrap();
+        let mut draws = 0;
+        let failure = store::boot(engine.clone(), Box::new(files), &mut || {
+            draws += 1;
+            if draws == damaged_before {
+                engine.maintenance().compact(&KeyRange::all());
+            }
+            1
+        });
+        assert!(matches!(failure.err(), Some(OpenError::Damaged { .. })));
+        drop(engine);
+        drop(start());
+        assert_eq!(count(&home.rows()), 1);
+    }
 }
 
 #[test]
