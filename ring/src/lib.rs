@@ -23,7 +23,7 @@ mod token;
 pub use claim::{ClaimError, RingChange, claim, claim_by_weight, claim_replicas};
 pub use node::{HostId, Node, PlaceReport, RunId, RunPosition, StoreId, StoreIdError};
 pub use partition::{PartitionId, Partitions};
-pub use preference::{ActiveLists, Placement, ReplicaLists, StandIn, stand_ins};
+pub use preference::{ActiveLists, Placement, ReplicaLists, StandIn};
 pub use ring::{Ring, RingError};
 pub use strategy::Strategy;
 pub use tally::{HOSTS_INLINE, Tally, Unavailable};

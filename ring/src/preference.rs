@@ -206,7 +206,7 @@ impl Placement {
 
     /// Returns the tally for an operation on `partition`. While the partition moves, the
     /// consistency level must be met in each list separately. A stand-in counts in the same lists
-    /// as the replica that it substitutes for.
+    /// as the replica that it substitutes for, but a remote one never counts at a local level.
     pub fn tally(
         &self,
         partition: PartitionId,
@@ -214,8 +214,9 @@ impl Placement {
         local_datacenter: &str,
         stand_ins: &[StandIn],
     ) -> Tally {
+        let counted = stand_ins.iter().filter(|it| !(it.is_remote && level.is_local()));
         let mut lists = self.counted(partition).map(|lists| {
-            let helping = stand_ins.iter().filter_map(|stand_in| {
+            let helping = counted.clone().filter_map(|stand_in| {
                 let mut located = lists.located(partition);
                 let (_, datacenter) = located.find(|(host, _)| *host == stand_in.absent)?;
                 Some((stand_in.host, datacenter))
@@ -228,6 +229,42 @@ impl Placement {
             Some((strategy, hosts)) => tally.and(strategy, local_datacenter, hosts),
             None => tally,
         }
+    }
+
+    /// Chooses stand-ins for the replicas of `partition` that are down.
+    ///
+    /// In list order, each gets the first live node clockwise from the partition that is in the same
+    /// data center and is not already a replica or a stand-in. `SimpleStrategy` ignores data
+    /// centers, so its remaining replicas then get such a node of any data center. A replica gets no
+    /// stand-in if no node is left, or if it is not in `ring`. Nodes with the same view of liveness
+    /// choose the same stand-ins.
+    pub fn stand_ins(
+        &self,
+        ring: &Ring,
+        partition: PartitionId,
+        is_alive: impl Fn(HostId) -> bool,
+    ) -> Vec<StandIn> {
+        let replicas = self.replicas(partition);
+        let down = replicas.iter().filter(|host| !is_alive(**host));
+        let down = down.filter_map(|host| ring.node(*host));
+        let is_simple = |lists: &ReplicaLists| matches!(lists.strategy, Strategy::Simple { .. });
+        let may_cross = self.counted(partition).all(is_simple);
+        let near = down.clone().map(|absent| (absent, false));
+        let remote = down.filter(|_| may_cross).map(|absent| (absent, true));
+        let mut chosen: Vec<StandIn> = Vec::new();
+        for (absent, is_remote) in near.chain(remote) {
+            if chosen.iter().any(|it| it.absent == absent.host) {
+                continue;
+            }
+            let is_free =
+                |host| !replicas.contains(&host) && chosen.iter().all(|it| it.host != host);
+            let next = ring.walk_from(partition).find(|node| {
+                let is_eligible = is_remote || node.datacenter == absent.datacenter;
+                is_eligible && is_free(node.host) && is_alive(node.host)
+            });
+            chosen.extend(next.map(|it| StandIn { absent: absent.host, host: it.host, is_remote }));
+        }
+        chosen
     }
 
     fn goal_lists(&self) -> &ReplicaLists {
@@ -246,36 +283,8 @@ pub struct StandIn {
     pub absent: HostId,
     /// The fallback node.
     pub host: HostId,
-}
-
-/// Chooses a stand-in for each node that is down in `replicas`, the replica list of `partition`.
-///
-/// Replicas are handled in list order. Each gets the first live node clockwise from the partition
-/// that is in the same data center and is not already a replica or a stand-in. A replica gets no
-/// stand-in if no such node is left, or if it is not in this ring. Nodes with the same view of
-/// liveness choose the same stand-ins.
-pub fn stand_ins(
-    ring: &Ring,
-    partition: PartitionId,
-    replicas: &[HostId],
-    is_alive: impl Fn(HostId) -> bool,
-) -> Vec<StandIn> {
-    let mut stand_ins: Vec<StandIn> = Vec::new();
-    for absent in replicas.iter().filter_map(|&host| ring.node(host)) {
-        if is_alive(absent.host) {
-            continue;
-        }
-        let is_free = |host: HostId| {
-            !replicas.contains(&host) && stand_ins.iter().all(|stand_in| stand_in.host != host)
-        };
-        let next = ring.walk_from(partition).find(|node| {
-            node.datacenter == absent.datacenter && is_free(node.host) && is_alive(node.host)
-        });
-        if let Some(node) = next {
-            stand_ins.push(StandIn { absent: absent.host, host: node.host });
-        }
-    }
-    stand_ins
+    /// Whether the two are in different data centers.
+    pub is_remote: bool,
 }
 
 #[cfg(test)]

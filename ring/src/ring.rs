@@ -15,7 +15,7 @@
 //!
 //! The `consistent_hash` crate implements the clockwise walk. Its virtual nodes are placed at the
 //! ends of their owners' partitions instead of at hashed positions. [`Placement`](crate::Placement)
-//! and [`stand_ins`](crate::stand_ins) walk the ring, and the system tables expose it to drivers.
+//! and [stand-ins](crate::StandIn) walk the ring, and the system tables expose it to drivers.
 
 use std::hash::{Hash, Hasher};
 

@@ -353,6 +353,8 @@ planted_bugs! {
     SkipSubtree = "skip_subtree",
     /// A replica counts as having a write that its relay has not delivered.
     TrustRelay = "trust_relay",
+    /// A stand-in of another data center counts at a local level.
+    CountRemoteStandIn = "count_remote_stand_in",
 }
 
 /// The set of faults that a node has.

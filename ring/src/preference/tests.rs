@@ -169,7 +169,7 @@ fn while_a_partition_moves_both_lists_count() {
     assert!(met_by(Quorum, &[0, 1]) && !met_by(Quorum, &[0, 2]) && met_by(Quorum, &[0, 2, 3]));
     assert!(!met_by(All, &[0, 1, 2]) && met_by(All, &[0, 1, 2, 3]));
 
-    let stand_in = StandIn { absent: host(2), host: host(9) };
+    let stand_in = StandIn { absent: host(2), host: host(9), is_remote: false };
     let mut tally = placement.tally(first, Quorum, "dc1", &[stand_in]);
     assert!(tally.acknowledge(host(0)) && tally.acknowledge(host(9)));
     assert_eq!((tally.received(), tally.required(), tally.is_met()), (1, 2, false));
@@ -215,26 +215,23 @@ fn a_placement_knows_the_data_center_of_each_replica() {
 }
 
 #[test]
-fn the_stand_in_is_the_next_live_node_of_the_data_center() {
+fn only_simple_strategy_takes_remote_stand_ins_and_local_levels_do_not_count_them() {
     //           0       1       2       3       4       5
     let places = [(1, 1), (1, 1), (2, 1), (1, 1), (2, 1), (1, 1)];
     let ring = ring(&places, &[0, 1, 2, 3, 4, 5]);
     let first = ring.partitions().numbered(0).unwrap();
-    let found = |dead: &[usize], replicas: &[usize]| -> Vec<_> {
-        stand_ins(&ring, first, &hosts(replicas), |node| !hosts(dead).contains(&node))
-            .into_iter()
-            .map(|stand_in| (stand_in.absent, stand_in.host))
-            .collect()
+    let is_alive = |node| hosts(&[0, 4]).contains(&node);
+    let by_datacenter = Placement::new(&ring, per_datacenter(&[(1, 2)]));
+    assert_eq!(by_datacenter.stand_ins(&ring, first, is_alive), []);
+    let placement = Placement::new(&ring, simple(2));
+    let stand_ins = placement.stand_ins(&ring, first, is_alive);
+    assert_eq!(stand_ins, [StandIn { absent: host(1), host: host(4), is_remote: true }]);
+    let is_available = |level, local| {
+        placement.tally(first, level, local, &stand_ins).check_alive(is_alive).is_ok()
     };
-    assert_eq!(found(&[], &[0, 1, 2]), []);
-    assert_eq!(found(&[1], &[0, 1, 2]), [(host(1), host(3))]);
-    assert_eq!(found(&[1, 3], &[0, 1, 2]), [(host(1), host(5))]);
-    assert_eq!(found(&[0, 1], &[0, 1, 2]), [(host(0), host(3)), (host(1), host(5))]);
-    assert_eq!(found(&[2], &[0, 1, 2]), [(host(2), host(4))]);
-    // The data center has no other live node.
-    assert_eq!(found(&[2, 4], &[0, 1, 2]), []);
-    // A replica that this ring does not know.
-    assert_eq!(found(&[9, 1], &[9, 1]), [(host(1), host(0))]);
+    assert!(is_available(Quorum, "dc1"));
+    assert!(!is_available(Consistency::LocalQuorum, "dc1"));
+    assert!(!is_available(Consistency::LocalOne, "dc2"));
 }
 
 fn strategies() -> impl Generator<Value = Strategy> {
@@ -300,7 +297,7 @@ proptest! {
     }
 
     #[test]
-    fn stand_ins_are_live_non_replicas_of_the_same_data_center(
+    fn stand_ins_are_live_non_replicas_and_come_from_the_same_data_center_first(
         ring in rings(), replication_factor in 1..5_u8, dead in vec(0..12_usize, 0..8),
     ) {
         let placement = Placement::new(&ring, simple(replication_factor));
@@ -313,13 +310,18 @@ proptest! {
                 .filter(|node| is_alive(*node) && !replicas.contains(node))
                 .collect();
             let mut expected = Vec::new();
+            let mut remaining = Vec::new();
             for &absent in replicas.iter().filter(|node| !is_alive(**node)) {
-                let is_near = |node: &HostId| datacenter(*node) == datacenter(absent);
-                if let Some(next) = spare.iter().position(is_near) {
-                    expected.push(StandIn { absent, host: spare.remove(next) });
+                match spare.iter().position(|node| datacenter(*node) == datacenter(absent)) {
+                    Some(at) => {
+                        expected.push(StandIn { absent, host: spare.remove(at), is_remote: false });
+                    }
+                    None => remaining.push(absent),
                 }
             }
-            prop_assert_eq!(stand_ins(&ring, partition, replicas, is_alive), expected);
+            let remote = remaining.into_iter().zip(spare);
+            expected.extend(remote.map(|(absent, host)| StandIn { absent, host, is_remote: true }));
+            prop_assert_eq!(placement.stand_ins(&ring, partition, is_alive), expected);
         }
     }
 }

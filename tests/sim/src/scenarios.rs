@@ -36,6 +36,7 @@ mod new_owner;
 mod overlapping_batches;
 mod partial_reads;
 mod purged;
+mod remote_stand_ins;
 mod reused_counter;
 mod roles;
 mod rollbacks;
@@ -61,7 +62,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail};
-use futures::future::join_all;
+use futures::future::{TryFutureExt as _, join_all};
 use ring::register::ChangeId;
 use ring::{HostId, PartitionId, Placement, Strategy, Token};
 use schema::{Conflict, Member, MetadataChange, RowCopy, Snapshot};
@@ -200,7 +201,8 @@ pub(crate) enum Scenario {
     BusyStandIn,
     /// A seed node forgets its vote for a metadata change.
     ForgottenVote,
-    /// The relay of another data center is cut off, or its disk hangs.
+    /// The relay of another data center is cut off, or its disk hangs. Then stand-ins are needed
+    /// from the other data center.
     FailingRelay,
 }
 
@@ -310,7 +312,9 @@ impl Testbed {
             Scenario::StaleStamp(kind) => kind.run(self).await,
             Scenario::StalledDelete => stalled_delete::run(self).await,
             Scenario::SickDisk => sick_disk::run(self).await,
-            Scenario::FailingRelay => failing_relay::run(self).await,
+            Scenario::FailingRelay => {
+                failing_relay::run(self).and_then(|()| remote_stand_ins::run(self)).await
+            }
             Scenario::LostDots => lost_dots::run(self, clients).await,
             Scenario::BusyStandIn => busy_stand_in::run(self, clients).await,
             Scenario::ForgottenVote => forgotten_vote::run(self, &mut clients[0]).await,

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use ring::{HostId, PartitionId, Placement, StandIn, Tally, stand_ins};
+use ring::{HostId, PartitionId, Placement, StandIn, Tally};
 use schema::{KeyspaceEntry, Snapshot};
 use types::Consistency;
 
@@ -43,15 +43,24 @@ impl<'a> ClusterView<'a> {
         level: Consistency,
         is_sloppy: bool,
     ) -> (Vec<StandIn>, Tally) {
-        let (replicas, is_alive) =
-            (placement.replicas(partition), |host| self.alive.contains(&host));
-        let stand_ins = if is_sloppy && !replicas.iter().copied().all(is_alive) {
-            stand_ins(&self.snapshot.goal, partition, replicas, is_alive)
+        let stand_ins = if is_sloppy {
+            placement.stand_ins(&self.snapshot.goal, partition, |host| self.alive.contains(&host))
         } else {
             Vec::new()
         };
         let tally = placement.tally(partition, level, self.datacenter(self.me), &stand_ins);
         (stand_ins, tally)
+    }
+
+    /// Whether no row of a keyspace can meet `level` on this node, even with all members up. Moving
+    /// ring partitions may still get the missing replicas.
+    pub fn can_never_meet(&self, keyspace: &str, level: Consistency) -> bool {
+        let Some(entry) = self.snapshot.keyspaces.get(keyspace) else { return false };
+        let fails = |partition| {
+            let (_, tally) = self.stand_ins_and_tally(&entry.placement, partition, level, false);
+            tally.check_alive(|_| true).is_err()
+        };
+        self.snapshot.ring.partitions().iter().all(fails) && self.snapshot.value.is_settled()
     }
 
     /// Returns the levels at which this node's clients get errors because too many replicas are

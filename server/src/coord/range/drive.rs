@@ -395,11 +395,11 @@ impl Coordinator {
         if plan.targets.down.is_empty() || !table.sloppy_quorum {
             return stand_ins;
         }
+        let Some(keyspace) = plan.snapshot.keyspaces.get(&table.keyspace) else { return stand_ins };
         let (ring, alive) = (&plan.snapshot.goal, self.cluster.alive());
         let (first, last) = (ring.partition_of(*tokens.start()), ring.partition_of(*tokens.end()));
         for partition in ring.partitions().iter().filter(|it| (first..=last).contains(it)) {
-            let replicas = &plan.targets.replicas;
-            for it in ring::stand_ins(ring, partition, replicas, |host| alive.contains(&host)) {
+            for it in keyspace.placement.stand_ins(ring, partition, |host| alive.contains(&host)) {
                 if !stand_ins.contains(&it.host) {
                     stand_ins.push(it.host);
                 }

@@ -11,7 +11,6 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
-use ring::stand_ins;
 use schema::Leaving;
 
 use super::roles::{agree, lists};
@@ -36,10 +35,10 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Result<()>
     let host = |node| member_at(&metadata, node).ok().map(|member| member.host);
     let fit = metadata.ring.partitions().iter().flat_map(|partition| {
         let (old, _) = lists(&metadata, partition).unwrap_or_default();
-        let replicas = placement(&metadata).map_or(&[][..], |it| it.replicas(partition));
         let roles = old.clone().into_iter().filter_map(|down| {
             let is_alive = |it| Some(it) != host(down);
-            let stand_in = *stand_ins(&metadata.goal, partition, replicas, is_alive).first()?;
+            let placement = placement(&metadata)?;
+            let stand_in = *placement.stand_ins(&metadata.goal, partition, is_alive).first()?;
             let living: Vec<u8> = old.iter().copied().filter(|node| *node != down).collect();
             let leaves = node_of(&metadata, stand_in.host);
             let rest: Vec<u8> = (0..NODES).filter(|it| ![down, leaves].contains(it)).collect();

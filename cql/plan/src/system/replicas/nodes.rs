@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
-use ring::{HostId, stand_ins};
+use ring::HostId;
 use schema::{ReadDigest, RowCopy, Snapshot};
 
 use super::RowLookup;
@@ -68,8 +68,10 @@ impl RowLookup {
         let keyspace = snapshot.keyspaces.get(&self.table.keyspace);
         let replicas = keyspace.map_or(&[][..], |it| it.placement.replicas(self.partition));
         let is_alive = |host| alive.contains(&host);
-        let mut stand_ins = stand_ins(&snapshot.goal, self.partition, replicas, is_alive);
-        stand_ins.retain(|_| self.table.sloppy_quorum);
+        let sloppy = keyspace.filter(|_| self.table.sloppy_quorum);
+        let stand_ins =
+            sloppy.map(|it| it.placement.stand_ins(&snapshot.goal, self.partition, is_alive));
+        let stand_ins = stand_ins.unwrap_or_default();
         let copy_of = |host: HostId| copies.get(&host).and_then(|copy| copy.as_ref().ok());
         let is_involved = |host: HostId| {
             stand_ins.iter().any(|stand_in| stand_in.host == host)

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use ring::{HostId, PartitionId, Partitions, Tally, Token, Unavailable};
+use ring::{HostId, PartitionId, Partitions, StandIn, Tally, Token, Unavailable};
 use schema::{KeyspaceEntry, Snapshot, Table};
 use tokio::time::Instant;
 use types::Consistency;
@@ -27,7 +27,7 @@ use crate::coord::placement::availability::{ClusterView, allows_stand_ins};
 use crate::coord::read::drive::local_read::DigestCandidates;
 use crate::coord::read::gather::Hosts;
 use crate::coord::write::ack_tracker::WriteTargets;
-use crate::faults::Fault;
+use crate::faults::{Fault, plant};
 use crate::peer::PeerReply;
 use crate::replica::Missed;
 
@@ -196,8 +196,13 @@ impl Coordinator {
         let replicas: Hosts = placement.replicas(partition).into();
         let (alive_replicas, down): (Hosts, Hosts) =
             replicas.iter().copied().partition(|host| alive.contains(host));
-        let (stand_ins, tally) = ClusterView { snapshot, alive, me }
+        let (stand_ins, mut tally) = ClusterView { snapshot, alive, me }
             .stand_ins_and_tally(placement, partition, level, is_sloppy);
+        plant!(self.faults, CountRemoteStandIn, {
+            let near = stand_ins.iter().map(|it| StandIn { is_remote: false, ..*it });
+            let local = snapshot.member(me).map_or("", |member| &member.datacenter);
+            tally = placement.tally(partition, level, local, &near.collect::<Vec<_>>());
+        });
         let counts_dead = self.faults.on(Fault::CountHintAtQuorum);
         let may_count = |host| alive.contains(&host) || counts_dead;
         tally.check_alive(may_count).map_err(PlacementError::Unavailable)?;

@@ -18,8 +18,11 @@ pub(in crate::coord) fn targets(
 ) -> WriteTargets {
     let strategy = Strategy::Simple { replication_factor: 3 };
     let voters = [1, 2, 3].into_iter().chain(stand_ins.iter().map(|(_, host)| *host));
-    let stand_in =
-        |(absent, helper): &(u128, u128)| StandIn { absent: host(*absent), host: host(*helper) };
+    let stand_in = |(absent, helper): &(u128, u128)| StandIn {
+        absent: host(*absent),
+        host: host(*helper),
+        is_remote: false,
+    };
     WriteTargets {
         replicas: [1, 2, 3].map(host).into_iter().collect(),
         down: down.iter().copied().map(host).collect(),
