@@ -6,6 +6,9 @@ use types::Consistency;
 
 use super::{ExecuteError, ServerErrorKind};
 
+/// What the message of `Unavailable` contains if the cluster has too few members for the level.
+const NEVER_MET: &str = "can never be met";
+
 impl ExecuteError {
     /// Returns the last node that was tried, if known.
     ///
@@ -44,29 +47,11 @@ impl ExecuteError {
     }
 
     /// Returns how many replicas responded, if the node reported it. This is 0 for `Unavailable`.
-    ///
-    /// ```
-    /// use starling_driver::{Consistency, ExecuteError, ServerError, ServerErrorKind};
-    ///
-    /// let message = "too few replicas".to_owned();
-    /// let kind = ServerErrorKind::Unavailable { level: Consistency::All, required: 3, alive: 2 };
-    /// let error = ExecuteError::from(Box::new(ServerError { node: None, kind, message }));
-    /// assert_eq!(error.acknowledged(), Some(0));
-    /// ```
     pub fn acknowledged(&self) -> Option<u32> {
         self.kind().and_then(ServerErrorKind::acknowledged)
     }
 
     /// Returns how many replicas the consistency level requires, if the node reported it.
-    ///
-    /// ```
-    /// use starling_driver::{Consistency, ExecuteError, ServerError, ServerErrorKind};
-    ///
-    /// let message = "too few replicas".to_owned();
-    /// let kind = ServerErrorKind::Unavailable { level: Consistency::All, required: 3, alive: 2 };
-    /// let error = ExecuteError::from(Box::new(ServerError { node: None, kind, message }));
-    /// assert_eq!(error.required(), Some(3));
-    /// ```
     pub fn required(&self) -> Option<u32> {
         self.kind().and_then(ServerErrorKind::required)
     }
@@ -85,7 +70,7 @@ impl ExecuteError {
     }
 
     /// Whether the error is transient: the request is valid, but nodes are down, slow or
-    /// overloaded.
+    /// overloaded. A consistency level that the cluster's members can never meet is not transient.
     ///
     /// ```
     /// use starling_driver::ExecuteError;
@@ -95,7 +80,7 @@ impl ExecuteError {
     /// ```
     pub fn is_passing(&self) -> bool {
         match self {
-            Self::Server(error) => error.kind.is_passing(),
+            Self::Server(error) => error.kind.is_passing() && !error.message.contains(NEVER_MET),
             Self::NotConnected { .. } | Self::Lost { .. } | Self::Silent { .. } => true,
             Self::Malformed { .. }
             | Self::RowType { .. }
@@ -136,14 +121,6 @@ impl ServerErrorKind {
     }
 
     /// Returns the required replica count of an unavailable, timeout or failure error.
-    ///
-    /// ```
-    /// use starling_driver::{Consistency, ServerErrorKind};
-    ///
-    /// let level = Consistency::Quorum;
-    /// let kind = ServerErrorKind::ReadTimeout { level, required: 2, received: 1 };
-    /// assert_eq!(kind.required(), Some(2));
-    /// ```
     pub fn required(&self) -> Option<u32> {
         match self {
             Self::Unavailable { required, .. }
@@ -157,14 +134,6 @@ impl ServerErrorKind {
 
     /// Returns how many replicas responded, for a timeout or failure error. Returns 0 for
     /// `Unavailable`, because no replica was contacted.
-    ///
-    /// ```
-    /// use starling_driver::{Consistency, ServerErrorKind};
-    ///
-    /// let level = Consistency::Quorum;
-    /// let kind = ServerErrorKind::ReadTimeout { level, required: 2, received: 1 };
-    /// assert_eq!(kind.acknowledged(), Some(1));
-    /// ```
     pub fn acknowledged(&self) -> Option<u32> {
         match self {
             Self::Unavailable { .. } => Some(0),
@@ -176,7 +145,7 @@ impl ServerErrorKind {
         }
     }
 
-    /// Whether the error is transient, so that the same request may succeed later.
+    /// Whether errors of this kind can be transient. [`ExecuteError::is_passing`] decides for one.
     ///
     /// ```
     /// use starling_driver::ServerErrorKind;

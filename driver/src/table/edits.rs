@@ -93,7 +93,7 @@ impl<'s> RowEditor<'s> {
         } else {
             (!context.is_nothing()).then(|| context.bytes())
         };
-        let (mut text, values) = self.statement(&edit, Some(first));
+        let (mut text, values) = self.statement(&edit, first);
         let returns_row = !is_lww && !edit.is_static();
         if returns_row {
             text = format!("{text} RETURNING {}", self.layout.selectors);
@@ -106,9 +106,7 @@ impl<'s> RowEditor<'s> {
             return self.versions(left, true);
         }
         warnings.extend(answer.warnings().map(str::to_owned));
-        if is_lww {
-            warnings.extend(self.outrank_tombstones(edit).await?);
-        } else if let Ok(left) = self.fetch(None).await {
+        if !is_lww && let Ok(left) = self.fetch(None).await {
             // A write of static columns returns no row. It has succeeded even if this read fails.
             return self.versions(StoredRow { warnings, ..left }, true);
         }
@@ -202,13 +200,12 @@ impl<'s> RowEditor<'s> {
 
     /// Returns the write of an edit. `first` is its context or timestamp, and the first value of an
     /// UPDATE. An empty edit creates the row.
-    #[expect(clippy::option_option, reason = "a null context differs from none")]
-    fn statement(&self, edit: &Edit, first: Option<Option<Bytes>>) -> (String, Cells) {
+    fn statement(&self, edit: &Edit, first: Option<Bytes>) -> (String, Cells) {
         let table = &self.row.statements.quoted_table;
         let shape = &self.row.statements.shape;
         let is_lww = self.layout.mode == ConflictMode::Lww;
         let attribute = if is_lww { "TIMESTAMP" } else { "CONTEXT" };
-        let (using, mut values) = self.row.options.using(first.map(|first| (attribute, first)));
+        let (using, mut values) = self.row.options.using(Some((attribute, first)));
         if edit.is_empty() {
             let names: Vec<_> = shape.key.iter().map(|column| quote(column.name())).collect();
             let marks = vec!["?"; names.len()].join(", ");
@@ -296,7 +293,8 @@ impl<'s> RowEditor<'s> {
                 }
                 Err(error) => error,
             };
-            if let ExecuteError::Server(refusal) = &mut error
+            if error.is_passing()
+                && let ExecuteError::Server(refusal) = &mut error
                 && is_outage(&refusal.kind)
             {
                 if is_sloppy && level != Some(Consistency::One) {

@@ -139,7 +139,7 @@ pub enum TableError {
         /// The cause, and the way out.
         why: &'static str,
     },
-    /// A last-write-wins table has stored the write, but an earlier one may have a later timestamp.
+    /// The driver never returns this error. It exists for programs that name it.
     #[error("writing {table}: the write is stored, but may have lost to an earlier one: {why}")]
     Unconfirmed {
         /// The table.

@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::{Context as _, Result, ensure};
 use driver::resolve::{self, CausalSet, newest};
 use driver::{Context, DeserializeRow, RowRef, SerializeRow, Session, TableError};
-use harness::{Client, Cluster, wait};
+use futures::FutureExt as _;
+use harness::{Client, Cluster, Consistency, wait};
 use scylla::{DeserializeValue, SerializeValue};
 
 use super::Note;
@@ -51,11 +52,13 @@ async fn a_change_writes_only_its_edit() -> Result<()> {
         ))?;
         concurrent_edits_stay(&session, &mut client, mode).await.context(mode)?;
         written_values_expire(&session, &mut client, mode).await.context(mode)?;
+        a_prompt_consumer_is_not_undone(&session, &mut client, mode).await.context(mode)?;
     }
     rules_get_hidden_values(&session).await?;
     siblings_are_made_to_agree(&session).await?;
-    a_clock_that_was_ahead_does_not_win(&session, &mut client).await?;
+    writes_outrank_the_values_that_they_read(&session, &mut client).await?;
     unsafe_calls_are_refused(&session).await?;
+    a_level_that_can_never_be_met_is_tried_once(&cluster, &session).await?;
     drop(session);
     cluster.finish()
 }
@@ -106,6 +109,44 @@ async fn written_values_expire(session: &Session, client: &mut Client, mode: &st
         ensure!(client.rows(&select)?.integer_at(0, 0)? > 1_000, "a whole row is renewed");
     }
     Ok(())
+}
+
+/// A consumer deletes a job as soon as it appears, and a producer inserts it as soon as it is gone.
+async fn a_prompt_consumer_is_not_undone(
+    session: &Session,
+    client: &mut Client,
+    mode: &str,
+) -> Result<()> {
+    let job = order(session, mode, 9);
+    let select = format!("SELECT c FROM app.{mode} WHERE k = 9");
+    let delete = format!("DELETE FROM app.{mode} WHERE k = 9 AND c = 0");
+    let insert = format!("INSERT INTO app.{mode} (k, c) VALUES (9, 0)");
+    for note in [Some("job".to_owned()), None] {
+        interrupt(change(&job, |it| it.note = note), client, (&select, 1), &delete).await??;
+        ensure!(client.rows(&select)?.count() == 0, "the deleted job has returned");
+    }
+    client.run(&insert)?;
+    let seen = job.read::<Order>().await?;
+    interrupt(job.delete(seen.context()), client, (&select, 0), &insert).await??;
+    ensure!(client.rows(&select)?.count() == 1, "the later insertion was erased");
+    Ok(())
+}
+
+/// Runs `reaction` once `select` returns `count` rows, before the operation sends another request.
+async fn interrupt<T>(
+    operation: impl Future<Output = T>,
+    client: &mut Client,
+    (select, count): (&str, usize),
+    reaction: &str,
+) -> Result<T> {
+    let mut operation = Box::pin(operation);
+    // The client blocks the runtime's only thread, so responses arrive only during the yield.
+    while client.rows(select)?.count() != count {
+        ensure!(operation.as_mut().now_or_never().is_none(), "the operation had no effect");
+        tokio::task::yield_now().await;
+    }
+    client.run(reaction)?;
+    Ok(operation.await)
 }
 
 async fn rules_get_hidden_values(session: &Session) -> Result<()> {
@@ -166,7 +207,10 @@ async fn siblings_are_made_to_agree(session: &Session) -> Result<()> {
     Ok(())
 }
 
-async fn a_clock_that_was_ahead_does_not_win(session: &Session, client: &mut Client) -> Result<()> {
+async fn writes_outrank_the_values_that_they_read(
+    session: &Session,
+    client: &mut Client,
+) -> Result<()> {
     let row = order(session, "lww", 3);
     client.run(&format!(
         "INSERT INTO app.lww (k, c, note, steps, amounts) VALUES (3, 0, 'ahead', [9], {{9: 9}}) \
@@ -180,17 +224,26 @@ async fn a_clock_that_was_ahead_does_not_win(session: &Session, client: &mut Cli
         size: Size { width: Some(1), height: None },
         ..Order::default()
     };
-    // After the first round, only a tombstone is ahead.
-    for wanted in [wanted.clone(), wanted, Order::default()] {
-        change(&row, |it| it.clone_from(&wanted)).await?;
-        assert_eq!(get(&row).await?, wanted);
-        row.delete(&Context::nothing()).await?;
-        ensure!(row.read::<Order>().await?.is_empty());
-    }
-    let ahead_us = wait::wall_us() + 400_000_000;
-    client.run(&format!("INSERT INTO app.lww (k, c) VALUES (3, 0) USING TIMESTAMP {ahead_us}"))?;
+    change(&row, |it| it.clone_from(&wanted)).await?;
+    assert_eq!(get(&row).await?, wanted);
     row.delete(&Context::nothing()).await?;
-    ensure!(row.read::<Order>().await?.is_empty(), "the row marker was ahead");
+    ensure!(row.read::<Order>().await?.is_empty());
+    change(&row, |it| it.clone_from(&wanted)).await?;
+    ensure!(row.read::<Order>().await?.is_empty(), "a tombstone that is ahead wins");
+    Ok(())
+}
+
+async fn a_level_that_can_never_be_met_is_tried_once(
+    cluster: &Cluster,
+    session: &Session,
+) -> Result<()> {
+    let table = session.table("app.merge").at(Consistency::Two);
+    let before = cluster.total("starling_client_errors_total")?;
+    for table in [table.clone(), table.clone().edits_only(), table.sloppy()] {
+        let error = change(&table.key((1, 0)), |_| ()).await.expect_err("it fails").to_string();
+        ensure!(error.contains("can never be met") && !error.contains("sloppy()"), "{error}");
+    }
+    assert_eq!(cluster.total("starling_client_errors_total")? - before, 3);
     Ok(())
 }
 

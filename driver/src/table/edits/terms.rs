@@ -35,7 +35,7 @@ pub(super) enum Term {
     Add(Entries),
     Remove(Vec<Bytes>),
     Append(Vec<Bytes>),
-    Field { index: usize, name: String, value: Option<Bytes> },
+    Field { name: String, value: Option<Bytes> },
 }
 
 /// The assignments of one change.
@@ -79,11 +79,7 @@ impl MappedColumn {
                 for (index, name) in user.names.iter().enumerate() {
                     let value = after.get(&index);
                     if value != before.get(&index) {
-                        terms.push(Term::Field {
-                            index,
-                            name: name.clone(),
-                            value: value.cloned(),
-                        });
+                        terms.push(Term::Field { name: name.clone(), value: value.cloned() });
                     }
                 }
                 terms
@@ -174,14 +170,9 @@ impl Edit {
         self.0.is_empty()
     }
 
-    /// Returns each assigned column once.
-    pub(super) fn columns(&self) -> impl Iterator<Item = &MappedColumn> {
-        self.0.chunk_by(|one, other| one.0.index == other.0.index).map(|terms| &terms[0].0)
-    }
-
     /// Whether the edit assigns static columns, and no others.
     pub(super) fn is_static(&self) -> bool {
-        !self.is_empty() && self.columns().all(|column| column.is_static)
+        !self.is_empty() && self.0.iter().all(|(column, _)| column.is_static)
     }
 
     pub(super) fn appends(&self) -> bool {
@@ -199,43 +190,13 @@ impl Edit {
         !self.is_empty() && self.0.iter().all(adds)
     }
 
-    /// Keeps only the additions for which `row` has no value.
-    pub(super) fn retain_absent(&mut self, row: &Cells) {
-        self.0.retain_mut(|(column, term)| {
-            let cell = row[column.index].as_ref();
-            match term {
-                // An empty list is stored as null.
-                Term::Assign(value) if matches!(column.kind, CqlType::List(_)) => {
-                    let assigned = elements(&column.kind, value.as_ref()).unwrap_or_default();
-                    cell.is_none() && !assigned.is_empty()
-                }
-                Term::Assign(value) => cell.is_none() && value.is_some(),
-                // An assignment also replaces a first copy that the read has missed.
-                Term::Append(new) => {
-                    *term = Term::Assign(Some(serialize(new.len(), &*new)));
-                    cell.is_none()
-                }
-                Term::Add(added) => {
-                    let present = entries(&column.kind, cell).unwrap_or_default();
-                    added.retain(|key, _| !present.contains_key(key));
-                    !added.is_empty()
-                }
-                Term::Field { index, value, .. } => {
-                    let present = fields(&column.kind, cell).unwrap_or_default();
-                    value.is_some() && !present.contains_key(index)
-                }
-                Term::Remove(_) => false,
-            }
-        });
-    }
-
     /// Returns the SET clause and its bind values.
     pub(super) fn assignments(&self) -> (String, Cells) {
         let assignment = |(column, term): &(MappedColumn, Term)| {
             let target = quote(&column.name);
             match term {
                 Term::Assign(value) => (format!("{target} = ?"), value.clone()),
-                Term::Field { name, value, .. } => {
+                Term::Field { name, value } => {
                     (format!("{target}.{} = ?", quote(name)), value.clone())
                 }
                 Term::Add(added) => (format!("{target} += ?"), Some(serialize_entries(added))),
