@@ -3,49 +3,35 @@
 //! Applications spread their requests, but a shell user wants to know which node the shell uses.
 //!
 //! Invariant: requests go to the node that responded last. The policy switches only if that node is
-//! disconnected or fails a retryable request, and it then stays with the new node.
+//! disconnected or fails a retryable request, and it then stays with the new node. It prefers a
+//! node in the same data center, which keeps the meaning of local consistency levels.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use scylla::cluster::{ClusterState, Node, NodeRef};
+use scylla::cluster::{ClusterState, NodeRef};
 use scylla::policies::load_balancing::{
     DefaultPolicy, FallbackPlan, LoadBalancingPolicy, RoutingInfo,
 };
 use scylla::routing::Shard;
 use uuid::Uuid;
 
-use crate::Coordinator;
-use crate::routes::Routes;
-
 /// Prefers the node that responded last.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Home {
     node: Mutex<Option<Uuid>>,
-    others: Arc<dyn LoadBalancingPolicy>,
-}
-
-impl Default for Home {
-    fn default() -> Self {
-        Self { node: Mutex::default(), others: Arc::new(DefaultPolicy::default()) }
-    }
+    others: DefaultPolicy,
 }
 
 impl Home {
-    /// Starts with the first of these nodes that is connected. If there is none, the first response
-    /// decides.
-    pub(crate) fn begin_at(&self, contacted: &[Arc<Node>]) {
-        *self.node() = contacted.iter().find(|node| node.is_connected()).map(|node| node.host_id);
+    /// Starts with this node. If there is none, the first response decides.
+    pub(crate) fn begin_at(&self, node: Option<NodeRef<'_>>) {
+        *self.node() = node.map(|node| node.host_id);
     }
 
     /// Returns the preferred node, if it is a member of the cluster.
-    pub(crate) fn coordinator(
-        &self,
-        cluster: &ClusterState,
-        routes: &Routes,
-    ) -> Option<Coordinator> {
-        let node = cluster.get_node_by_host_id((*self.node())?)?;
-        Some(Coordinator { host: node.host_id, address: routes.dialed(node) })
+    pub(crate) fn member<'a>(&self, cluster: &'a ClusterState) -> Option<NodeRef<'a>> {
+        cluster.get_node_by_host_id((*self.node())?)
     }
 
     fn node(&self) -> MutexGuard<'_, Option<Uuid>> {
@@ -59,12 +45,8 @@ impl LoadBalancingPolicy for Home {
         request: &'a RoutingInfo<'_>,
         cluster: &'a ClusterState,
     ) -> Option<(NodeRef<'a>, Option<Shard>)> {
-        let home = self.node().and_then(|node| cluster.get_node_by_host_id(node));
-        let connected = home.filter(|node| node.is_connected());
-        connected.map(|node| (node, None)).or_else(|| {
-            // Fall back to the default policy to pick a node.
-            self.others.pick(request, cluster)
-        })
+        let connected = self.member(cluster).filter(|node| node.is_connected());
+        connected.map(|node| (node, None)).or_else(|| self.fallback(request, cluster).next())
     }
 
     fn fallback<'a>(
@@ -72,7 +54,10 @@ impl LoadBalancingPolicy for Home {
         request: &'a RoutingInfo<'_>,
         cluster: &'a ClusterState,
     ) -> FallbackPlan<'a> {
-        self.others.fallback(request, cluster)
+        let datacenter = self.member(cluster).map(|node| &node.datacenter);
+        let mut plan: Vec<_> = self.others.fallback(request, cluster).collect();
+        plan.sort_by_cached_key(|(it, _)| (!it.is_connected(), Some(&it.datacenter) != datacenter));
+        Box::new(plan.into_iter())
     }
 
     fn on_request_success(&self, _: &RoutingInfo<'_>, _: Duration, node: NodeRef<'_>) {

@@ -66,6 +66,7 @@
 //! ```
 
 mod answer;
+mod balancer;
 mod causal;
 mod condition;
 mod context;
@@ -77,7 +78,6 @@ mod lock;
 mod login;
 mod pace;
 mod policies;
-mod proposer;
 mod request;
 pub mod resolve;
 mod retry;

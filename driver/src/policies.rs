@@ -50,11 +50,10 @@ impl Policies {
     /// Returns `None` if avoiding a node would override a policy of the application. A
     /// `DefaultPolicy` only chooses a location, and picks a random replica there.
     pub(crate) fn stall_detector(&self, session: &Arc<Session>) -> Option<StallDetector> {
-        let policy = self.load_balancing.clone();
         let standard = DefaultPolicy::default().name();
-        let is_standard = policy.as_ref().is_none_or(|policy| policy.name() == standard);
+        let is_standard = self.load_balancing.as_ref().is_none_or(|it| it.name() == standard);
         (is_standard && self.speculative.is_none())
-            .then(|| StallDetector::new(Arc::clone(session), policy))
+            .then(|| StallDetector::new(Arc::clone(session), self.has_load_balancing()))
     }
 
     /// Returns the probe that bounds TLS handshakes to `limit`, if the session uses `rustls`.
@@ -154,9 +153,9 @@ impl Builder {
         self
     }
 
-    /// Sets the load-balancing policy. The default prefers the replicas of the key, and sends a
-    /// prepared conditional statement to the replica that proposes it. The session avoids stalled
-    /// nodes only with a `DefaultPolicy`, and within the data center that it picks.
+    /// Sets the load-balancing policy, for local consistency levels too. The default prefers the
+    /// replicas of the key, and sends a prepared conditional statement to its proposer. The session
+    /// avoids stalled nodes only with a `DefaultPolicy`, and within the data center that it picks.
     ///
     /// ```
     /// use starling_driver::scylla::policies::load_balancing::DefaultPolicy;

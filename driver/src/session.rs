@@ -23,9 +23,9 @@ use types::Consistency;
 
 pub use self::builder::Builder;
 use self::send::Planned;
+use crate::balancer::Balancer;
 use crate::home::Home;
 use crate::login::Login;
-use crate::proposer::ProposerFirst;
 use crate::request::{What, serial, theirs};
 use crate::retry::Retry;
 use crate::routes::{Routes, advertised};
@@ -61,7 +61,7 @@ pub struct Session {
     home: Option<Arc<Home>>,
     routes: Arc<Routes>,
     /// The policy for conditional statements, unless the application has chosen the coordinators.
-    to_proposer: Option<Arc<ProposerFirst>>,
+    to_proposer: Option<Arc<Balancer>>,
     login: Option<Arc<Login>>,
     /// The protocol code of the default consistency level.
     level: AtomicU16,
@@ -71,15 +71,6 @@ pub struct Session {
 
 impl Session {
     /// Returns a builder for a new session.
-    ///
-    /// ```no_run
-    /// use starling_driver::{ConnectError, Session};
-    ///
-    /// async fn example() -> Result<(), ConnectError> {
-    ///     let session = Session::builder().contact("127.0.0.1").connect().await?;
-    ///     Ok(())
-    /// }
-    /// ```
     pub fn builder() -> Builder {
         Builder::new()
     }
@@ -402,7 +393,9 @@ impl Session {
     /// }
     /// ```
     pub fn home(&self) -> Option<Coordinator> {
-        self.home.as_ref()?.coordinator(&self.theirs.get_cluster_state(), &self.routes)
+        let cluster = self.theirs.get_cluster_state();
+        let node = self.home.as_ref()?.member(&cluster)?;
+        Some(Coordinator { host: node.host_id, address: self.routes.dialed(node) })
     }
 
     /// Returns the nodes behind the contact points, in their order.
@@ -522,18 +515,6 @@ impl Pages<'_> {
     /// statement.
     ///
     /// After an error, the next call retries the same page.
-    ///
-    /// ```no_run
-    /// use starling_driver::{ExecuteError, Session};
-    ///
-    /// async fn example(session: &Session) -> Result<(), ExecuteError> {
-    ///     let mut pages = session.pages("SELECT owner, age FROM app.pets");
-    ///     while let Some(page) = pages.next().await? {
-    ///         println!("{} rows", page.rows.len());
-    ///     }
-    ///     Ok(())
-    /// }
-    /// ```
     pub async fn next(&mut self) -> Result<Option<Answer>, ExecuteError> {
         if self.place.is_none() { Ok(None) } else { self.fetch().await.map(Some) }
     }

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use scylla::client::session::Session;
 use scylla::cluster::Node;
-use scylla::policies::load_balancing::{DefaultPolicy, LoadBalancingPolicy};
+use scylla::policies::load_balancing::LoadBalancingPolicy;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
@@ -37,14 +37,10 @@ pub(crate) struct StallDetector {
 }
 
 impl StallDetector {
-    pub(crate) fn new(session: Arc<Session>, policy: Option<Arc<dyn LoadBalancingPolicy>>) -> Self {
-        Self {
-            session,
-            health: Arc::default(),
-            is_configured: policy.is_some(),
-            policy: policy.unwrap_or_else(|| Arc::new(DefaultPolicy::default())),
-            probers: Mutex::default(),
-        }
+    pub(crate) fn new(session: Arc<Session>, is_configured: bool) -> Self {
+        let profile = session.get_default_execution_profile_handle().to_profile();
+        let policy = Arc::clone(profile.get_load_balancing_policy());
+        Self { session, health: Arc::default(), policy, is_configured, probers: Mutex::default() }
     }
 
     /// Returns the route of one request. `policy` overrides that of the session.

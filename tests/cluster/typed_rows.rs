@@ -1,5 +1,6 @@
 //! The client library on a real cluster: rows as values of Rust types.
 
+mod datacenters;
 mod edits;
 mod merge;
 mod ranges;

@@ -7,11 +7,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::{Either, select};
-use scylla::policies::load_balancing::DefaultPolicy;
 use scylla::statement::batch::{Batch, BatchType};
 use uuid::Uuid;
 
 use super::{AttemptLog, Session};
+use crate::balancer::Balancer;
 use crate::request::{What, theirs};
 use crate::stalls::Preference;
 use crate::{ExecuteError, Prepared, Request};
@@ -70,8 +70,9 @@ impl Session {
         batch.set_consistency(theirs(self.consistency()));
         batch.set_is_idempotent(writes.iter().all(|write| write.is_idempotent));
         batch.set_history_listener(Arc::<AttemptLog>::clone(&asked));
-        if self.home.is_some() {
-            batch.set_load_balancing_policy(Some(Arc::new(DefaultPolicy::default())));
+        if let Some(home) = &self.home {
+            let balancer = Balancer::near(home.member(&self.theirs.get_cluster_state()));
+            batch.set_load_balancing_policy(Some(Arc::new(balancer)));
         }
         let mut values = Vec::with_capacity(writes.len());
         for write in writes {

@@ -10,6 +10,7 @@ use types::Consistency;
 
 use super::Session;
 use crate::ConnectError;
+use crate::balancer::Balancer;
 use crate::home::Home;
 use crate::login::Login;
 use crate::policies::Policies;
@@ -73,6 +74,7 @@ impl Builder {
 
     /// Adds a contact point, as `host` or `host:port`. The other nodes are discovered from it.
     /// It may be a forwarded port or a tunnel. The session uses all nodes that it can reach.
+    /// Local consistency levels use only the data center of the first contact point that responds.
     ///
     /// ```
     /// use starling_driver::Session;
@@ -164,24 +166,14 @@ impl Builder {
     }
 
     /// Connects to the cluster.
-    ///
-    /// ```no_run
-    /// use starling_driver::{ConnectError, Session};
-    ///
-    /// async fn example() -> Result<(), ConnectError> {
-    ///     let session = Session::builder().contact("db1.example").connect().await?;
-    ///     Ok(())
-    /// }
-    /// ```
     pub async fn connect(mut self) -> Result<Session, ConnectError> {
         let home = self.stays.then(|| Arc::new(Home::default()));
-        let to_proposer = (!self.stays && !self.policies.has_load_balancing()).then(Arc::default);
         let profile = ExecutionProfile::builder().request_timeout(Some(self.request_limit));
         let mut profile = self.policies.of_requests(profile.consistency(theirs(self.level)));
         if let Some(home) = &home {
             profile = profile.load_balancing_policy(Arc::<Home>::clone(home));
         }
-        let profile = profile.build();
+        let mut handle = profile.clone().build().into_handle();
         let mut builder = SessionBuilder::new()
             .connection_timeout(CONNECT_LIMIT)
             .keepalive_interval(SIGN_INTERVAL)
@@ -221,7 +213,7 @@ impl Builder {
             .address_translator(Arc::<Routes>::clone(&routes))
             .fetch_schema_metadata(self.caches_tables)
             .schema_agreement_timeout(AGREEMENT_LIMIT)
-            .default_execution_profile_handle(profile.into_handle());
+            .default_execution_profile_handle(handle.clone());
         if self.stays {
             builder = builder.cluster_metadata_refresh_interval(LOOK_INTERVAL);
         }
@@ -234,8 +226,15 @@ impl Builder {
         }
         let session = builder.build().await;
         let session = session.map_err(|error| ConnectError::new(&self.contacts, error))?;
+        let contacted = routes.contacted(&session.get_cluster_state()).await;
+        let first = contacted.iter().find(|node| node.is_connected());
+        let mut to_proposer = None;
         if let Some(home) = &home {
-            home.begin_at(&routes.contacted(&session.get_cluster_state()).await);
+            home.begin_at(first);
+        } else if !self.policies.has_load_balancing() {
+            let profile = profile.load_balancing_policy(Arc::new(Balancer::near(first)));
+            handle.map_to_another_profile(profile.build());
+            to_proposer = Some(Arc::new(Balancer::near(first).proposer_first()));
         }
         let level = AtomicU16::new(self.level.code());
         let session = Arc::new(session);

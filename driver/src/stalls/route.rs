@@ -1,6 +1,6 @@
 //! The load-balancing policy of one request: the plan of another policy, with sound nodes first.
 //!
-//! Invariant: a stall never moves a request at a local level to another data center.
+//! Invariant: a request never leaves that plan, which has only one data center at a local level.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -9,7 +9,6 @@ use scylla::cluster::{ClusterState, Node, NodeRef};
 use scylla::errors::RequestAttemptError;
 use scylla::policies::load_balancing::{FallbackPlan, LoadBalancingPolicy, RoutingInfo};
 use scylla::routing::Shard;
-use scylla::statement::Consistency::{LocalOne, LocalQuorum, LocalSerial};
 use uuid::Uuid;
 
 use super::health::{ClusterHealth, Standing};
@@ -46,7 +45,7 @@ pub(crate) struct Route {
     health: Arc<ClusterHealth>,
     policy: Arc<dyn LoadBalancingPolicy>,
     preference: Preference,
-    /// Whether a substitute is in the same data center at all consistency levels.
+    /// Whether a substitute is in the same data center, even if the plan has others.
     keeps_datacenter: bool,
     current: Mutex<Option<Arc<Node>>>,
 }
@@ -92,13 +91,11 @@ impl Route {
         request: &'a RoutingInfo<'_>,
         cluster: &'a ClusterState,
     ) -> Option<Target<'a>> {
-        let is_local = self.keeps_datacenter
-            || matches!(request.consistency, LocalOne | LocalQuorum | LocalSerial);
         let better = [Standing::Sound, Standing::Avoided].into_iter();
         better.filter(|wanted| *wanted < standing).find_map(|wanted| {
             self.policy.fallback(request, cluster).find(|(node, _)| {
                 node.host_id != replaced.host_id
-                    && (!is_local || node.datacenter == replaced.datacenter)
+                    && (!self.keeps_datacenter || node.datacenter == replaced.datacenter)
                     && node.is_connected()
                     && self.standing(node) == wanted
             })
@@ -116,9 +113,14 @@ impl LoadBalancingPolicy for Route {
             return self.substitute(node, Standing::Stalled, request, cluster);
         }
         let (mut node, shard) = self.policy.pick(request, cluster)?;
-        if let Preference::Host(host) = self.preference {
-            let preferred = cluster.get_node_by_host_id(host);
-            node = preferred.filter(|node| node.is_connected()).unwrap_or(node);
+        if let Preference::Host(host) = self.preference
+            && let Some(preferred) = cluster.get_node_by_host_id(host)
+            && preferred.is_connected()
+            // A sloppy read at ONE may have used a data center that this request must not use.
+            && (preferred.datacenter == node.datacenter
+                || self.policy.fallback(request, cluster).any(|(it, _)| it.host_id == host))
+        {
+            node = preferred;
         }
         let substitute = self.substitute(node, self.standing(node), request, cluster);
         let target = substitute.unwrap_or((node, shard));

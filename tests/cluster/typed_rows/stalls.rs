@@ -26,9 +26,8 @@ async fn only_plain_reads_leave_a_paused_node_and_later_requests_avoid_it() -> R
         DEFINITIONS[3],
     ])?;
     let paused = &cluster.nodes()[2];
-    let contact = cluster.addresses()[0].to_string();
-    let session = Session::builder().contact(contact.clone()).connect().await?;
-    let later = Session::builder().contact(contact).connect().await?;
+    let session = Session::builder().contact(paused.address().to_string()).connect().await?;
+    let later = Session::builder().contact(cluster.addresses()[0].to_string()).connect().await?;
     let count_at_paused = async |request: Request| {
         let mut count = 0;
         for answer in join_all((0..BURST).map(|_| session.execute(request.clone()))).await {
