@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use plan::{self, BindContext, Limits, LocalNode, Plan, Prepared, TypeNames};
+use plan::{self, BindContext, ClientDriver, Limits, LocalNode, Plan, Prepared};
 use repair::cells::{self, WriteStamp};
 use repair::changes::Cause;
 use repair::version::{
@@ -235,7 +235,7 @@ impl Planner {
             paging_state: None,
             snapshot: &self.snapshot,
             rights: self.snapshot.rights.of(&Actor::Anonymous).expect("the cluster is open"),
-            type_names: TypeNames::Quoted,
+            driver: ClientDriver::Other,
             local: &self.local,
             peer_metadata: NOBODY,
             limits: &self.limits,

@@ -12,15 +12,17 @@ mod pauses;
 
 use std::fmt;
 use std::io;
+use std::mem::MaybeUninit;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use futures::FutureExt as _;
+use parking_lot::Mutex;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::tcp::OwnedReadHalf;
@@ -63,8 +65,8 @@ pub struct Connection {
     pub writer: Writer,
     /// The remote address.
     pub peer: SocketAddr,
-    /// Asks the socket to acknowledge a partly received message.
-    pub quick_ack: QuickAck,
+    /// The state of the socket below the read half.
+    pub input: SocketInput,
 }
 
 impl fmt::Debug for Connection {
@@ -73,24 +75,49 @@ impl fmt::Debug for Connection {
     }
 }
 
-/// A request to acknowledge the received bytes at once. Clones share it.
+/// The receiving side of a socket, as the layers above it see it. Clones share it.
 ///
 /// A sender with Nagle's algorithm holds back the end of a message until its start is acknowledged.
 /// Linux delays that acknowledgement by 40 ms, to send it with the reply. The code that knows the
-/// framing therefore makes this request when its input ends inside a message. The socket sets
-/// `TCP_QUICKACK` only if it then has to wait, so a whole message costs no system call.
+/// framing therefore requests an acknowledgement when its input ends inside a message. The socket
+/// sets `TCP_QUICKACK` only if it then has to wait, so a whole message costs no system call.
 #[derive(Debug, Clone, Default)]
-pub struct QuickAck(Arc<AtomicBool>);
+pub struct SocketInput(Arc<InputState>);
 
-impl QuickAck {
-    /// Makes the request. It lasts until the next read of the socket.
-    pub fn request(&self) {
-        self.0.store(true, Ordering::Relaxed);
+#[derive(Debug, Default)]
+struct InputState {
+    wants_ack: AtomicBool,
+    is_within_record: AtomicBool,
+    socket: Weak<Mutex<OwnedReadHalf>>,
+}
+
+impl SocketInput {
+    /// Requests an immediate acknowledgement. This lasts until the next read of the socket.
+    pub fn request_ack(&self) {
+        self.0.wants_ack.store(true, Ordering::Relaxed);
     }
 
     /// Clears the request, and returns whether there was one.
-    pub(crate) fn take(&self) -> bool {
-        self.0.load(Ordering::Relaxed) && self.0.swap(false, Ordering::Relaxed)
+    pub(crate) fn take_ack(&self) -> bool {
+        self.0.wants_ack.load(Ordering::Relaxed) && self.0.wants_ack.swap(false, Ordering::Relaxed)
+    }
+
+    /// Records whether the last read has ended inside a TLS record.
+    pub(crate) fn set_within_record(&self, is_within: bool) {
+        self.0.is_within_record.store(is_within, Ordering::Relaxed);
+        if is_within {
+            self.request_ack();
+        }
+    }
+
+    /// Whether bytes have arrived that a read may not return yet.
+    pub(crate) fn has_unread(&self) -> bool {
+        // This asks the kernel, because the runtime may not know of the bytes yet.
+        let is_readable = |half: Arc<Mutex<OwnedReadHalf>>| {
+            SockRef::from(half.lock().as_ref()).peek(&mut [MaybeUninit::uninit()]).is_ok()
+        };
+        self.0.is_within_record.load(Ordering::Relaxed)
+            || self.0.socket.upgrade().is_some_and(is_readable)
     }
 }
 
@@ -210,23 +237,24 @@ impl ListenSocket for TcpPort {
     }
 }
 
-/// The read half of a socket, which executes a [`QuickAck`].
+/// The read half of a socket, which sends the requested acknowledgements.
 struct TcpReader {
-    half: OwnedReadHalf,
-    quick_ack: QuickAck,
+    half: Arc<Mutex<OwnedReadHalf>>,
+    input: SocketInput,
 }
 
 impl AsyncRead for TcpReader {
     fn poll_read(
-        mut self: Pin<&mut Self>,
+        self: Pin<&mut Self>,
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let read = Pin::new(&mut self.half).poll_read(cx, buffer);
-        if self.quick_ack.take() && read.is_pending() {
+        let mut half = self.half.lock();
+        let read = Pin::new(&mut *half).poll_read(cx, buffer);
+        if self.input.take_ack() && read.is_pending() {
             // A failure only delays the acknowledgement.
             #[cfg(target_os = "linux")]
-            let _ = self.half.as_ref().set_quickack(true);
+            let _ = half.as_ref().set_quickack(true);
         }
         read
     }
@@ -234,9 +262,12 @@ impl AsyncRead for TcpReader {
 
 fn connection(stream: TcpStream) -> io::Result<Connection> {
     let peer = stream.peer_addr()?;
-    let ((half, writer), quick_ack) = (stream.into_split(), QuickAck::default());
-    let reader = Box::new(TcpReader { half, quick_ack: quick_ack.clone() });
-    Ok(Connection { reader, writer: Box::new(writer), peer, quick_ack })
+    let (half, writer) = stream.into_split();
+    let half = Arc::new(Mutex::new(half));
+    let state = InputState { socket: Arc::downgrade(&half), ..InputState::default() };
+    let input = SocketInput(Arc::new(state));
+    let reader = Box::new(TcpReader { half, input: input.clone() });
+    Ok(Connection { reader, writer: Box::new(writer), peer, input })
 }
 
 /// Disables Nagle's algorithm, and sets the timeouts that detect a vanished host.
@@ -295,12 +326,12 @@ mod tests {
         let mut client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
         let stream = listener.accept().await.unwrap().0;
         let socket = SockRef::from(&stream).try_clone().unwrap();
-        let Connection { mut reader, quick_ack, writer: _writer, .. } = connection(stream).unwrap();
+        let Connection { mut reader, input, writer: _writer, .. } = connection(stream).unwrap();
         // Linux also leaves this mode when a delay ends, so the client sends nothing yet.
         socket.set_tcp_quickack(false).unwrap();
         for is_requested in [false, true] {
             if is_requested {
-                quick_ack.request();
+                input.request_ack();
             }
             assert!(reader.read_u8().now_or_never().is_none());
             assert_eq!(socket.tcp_quickack().unwrap(), is_requested);
@@ -308,8 +339,10 @@ mod tests {
 
         client.write_all(b"ab").await.unwrap();
         reader.read_u8().await.unwrap();
-        quick_ack.request();
+        assert!(input.has_unread());
+        input.request_ack();
         assert_eq!(reader.read_u8().await.unwrap(), b'b');
-        assert!(!quick_ack.take(), "the new byte may have completed the message");
+        assert!(!input.take_ack(), "the new byte may have completed the message");
+        assert!(!input.has_unread());
     }
 }

@@ -12,6 +12,18 @@ use types::Consistency;
 
 use super::guard::Guardrails;
 
+/// The source of what a node knows about its peers.
+pub trait LivePeers: std::fmt::Debug + Sync {
+    /// Returns the metadata state that each live peer last reported.
+    fn live_peers(&self) -> BTreeMap<HostId, PeerMetadata>;
+}
+
+impl LivePeers for BTreeMap<HostId, PeerMetadata> {
+    fn live_peers(&self) -> Self {
+        self.clone()
+    }
+}
+
 /// The inputs of one statement execution.
 #[derive(Debug, Clone, Copy)]
 pub struct BindContext<'a> {
@@ -46,12 +58,12 @@ pub struct BindContext<'a> {
     pub snapshot: &'a Snapshot,
     /// What the client may do under that metadata.
     pub rights: &'a Rights,
-    /// How the schema tables format type names.
-    pub type_names: TypeNames,
+    /// The client's driver.
+    pub driver: ClientDriver,
     /// This node.
     pub local: &'a LocalNode,
-    /// The metadata state that each peer last reported.
-    pub peer_metadata: &'a BTreeMap<HostId, PeerMetadata>,
+    /// The other nodes, which only the system tables look at.
+    pub peer_metadata: &'a dyn LivePeers,
     /// The configured limits.
     pub limits: &'a Limits,
 }
@@ -64,14 +76,29 @@ impl BindContext<'_> {
     }
 }
 
-/// The format in which the client expects UDT names in the schema tables.
+/// The client's driver, if the system tables must work around its limits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum TypeNames {
-    /// Quoted where CQL requires it.
+pub enum ClientDriver {
+    /// The `scylla` crate. One quoted type name makes it fail to load the whole schema.
+    Rust,
+    /// The Node.js driver. It takes all peers with one IP address for the same node.
+    NodeJs,
+    /// Any other driver.
     #[default]
-    Quoted,
-    /// Never quoted.
-    Bare,
+    Other,
+}
+
+impl ClientDriver {
+    /// Recognizes the `DRIVER_NAME` of a `STARTUP` request.
+    pub fn from_name(name: &str) -> Self {
+        match name {
+            "ScyllaDB Rust Driver" => Self::Rust,
+            "Apache Cassandra Node.js Driver" | "DataStax Node.js Driver for Apache Cassandra" => {
+                Self::NodeJs
+            }
+            _ => Self::Other,
+        }
+    }
 }
 
 /// This node, as `system.local` shows it.

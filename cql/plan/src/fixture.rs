@@ -22,8 +22,8 @@ use types::{Consistency, CqlType};
 use uuid::Uuid;
 
 use super::{
-    BindContext, Changes, Guardrail, Guardrails, Limits, LocalNode, Plan, PlanError, Prepared,
-    ResultFormat, TypeNames, prepare,
+    BindContext, Changes, ClientDriver, Guardrail, Guardrails, Limits, LocalNode, Plan, PlanError,
+    Prepared, ResultFormat, prepare,
 };
 
 /// The default request time.
@@ -124,7 +124,7 @@ impl Fixture {
             paging_state: None,
             snapshot: &self.snapshot,
             rights: &self.rights,
-            type_names: TypeNames::Quoted,
+            driver: ClientDriver::Other,
             local: &self.local,
             peer_metadata: &self.peer_metadata,
             limits: &self.limits,

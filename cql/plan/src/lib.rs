@@ -84,7 +84,7 @@ pub use budget::{Budget, PLAN_BYTES_MAX};
 pub use change_stream::ChangeStreamPlan;
 pub use changes::{Changes, ChangesOp, ChangesRead};
 pub use conditional::{BindInputs, ConditionalPlan};
-pub use context::{BindContext, Limits, LocalNode, TypeNames};
+pub use context::{BindContext, ClientDriver, Limits, LivePeers, LocalNode};
 pub use ddl::replication_advice;
 pub use decision::{DecideError, Decision};
 pub use error::{

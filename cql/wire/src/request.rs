@@ -117,12 +117,6 @@ impl Startup {
         }
     }
 
-    /// Returns whether the client can parse quoted type names. The `scylla` crate cannot: one such
-    /// name in a keyspace makes it fail to load the whole schema.
-    pub fn reads_quoted_types(&self) -> bool {
-        self.option("DRIVER_NAME") != Some("ScyllaDB Rust Driver")
-    }
-
     /// Looks up an option by name.
     pub fn option(&self, name: &str) -> Option<&str> {
         self.options.get(name).map(|value| &**value)

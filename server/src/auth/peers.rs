@@ -132,7 +132,7 @@ impl Security {
         trust: Trust,
         link: Option<PlainLink>,
     ) -> Connection {
-        let Connection { reader, mut writer, peer, quick_ack } = connection;
+        let Connection { reader, mut writer, peer, input } = connection;
         let mut revoked = self.revoked.subscribe();
         let revoked = async move {
             // The sender lives as long as the node.
@@ -143,7 +143,7 @@ impl Security {
             writer = Box::new(PlainWriter { writer, security, _link: link });
         }
         let reader = Box::new(RevocableReader { reader, revoked: Some(revoked.boxed()), plain });
-        Connection { reader, writer, peer, quick_ack }
+        Connection { reader, writer, peer, input }
     }
 }
 

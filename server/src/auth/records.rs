@@ -1,7 +1,7 @@
 //! Follows the boundaries of the TLS records that a client sends (RFC 8446, section 5.1).
 //!
-//! The TLS library returns nothing of an incomplete record, so the layers above it cannot request
-//! a [`QuickAck`] for one.
+//! The TLS library returns nothing of an incomplete record, so the layers above it cannot see
+//! that one has begun.
 
 use std::io;
 use std::pin::Pin;
@@ -9,15 +9,15 @@ use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncRead, ReadBuf};
 
-use crate::network::{QuickAck, Reader};
+use crate::network::{Reader, SocketInput};
 
 /// A record's header has a type, a version, and the length of the body in its last two bytes.
 const HEADER_BYTES: usize = 5;
 
-/// Passes records through, and requests a [`QuickAck`] after a read that ends inside one.
+/// Passes records through, and tells [`SocketInput`] whether a read ends inside one.
 pub(super) struct RecordReader {
     reader: Reader,
-    quick_ack: QuickAck,
+    input: SocketInput,
     /// The received part of an incomplete header.
     header: Vec<u8>,
     /// The missing bytes of the current body.
@@ -26,8 +26,8 @@ pub(super) struct RecordReader {
 
 impl RecordReader {
     /// `reader` must be at the start of a record.
-    pub(super) fn new(reader: Reader, quick_ack: QuickAck) -> Self {
-        Self { reader, quick_ack, header: Vec::new(), body_left: 0 }
+    pub(super) fn new(reader: Reader, input: SocketInput) -> Self {
+        Self { reader, input, header: Vec::new(), body_left: 0 }
     }
 
     fn follow(&mut self, mut bytes: &[u8]) {
@@ -56,9 +56,7 @@ impl AsyncRead for RecordReader {
         let before = buffer.filled().len();
         ready!(Pin::new(&mut self.reader).poll_read(cx, buffer))?;
         self.follow(&buffer.filled()[before..]);
-        if self.body_left > 0 || !self.header.is_empty() {
-            self.quick_ack.request();
-        }
+        self.input.set_within_record(self.body_left > 0 || !self.header.is_empty());
         Poll::Ready(Ok(()))
     }
 }
@@ -78,14 +76,15 @@ mod tests {
             ends.push(sent.len());
         }
         for step in 1..=sent.len() {
-            let (quick_ack, mut end) = (QuickAck::default(), 0);
+            let (input, mut end) = (SocketInput::default(), 0);
             let socket = Box::new(io::Cursor::new(sent.clone()));
-            let mut reader = RecordReader::new(socket, quick_ack.clone());
+            let mut reader = RecordReader::new(socket, input.clone());
             for piece in sent.chunks(step) {
                 let mut received = vec![0; piece.len()];
                 end += reader.read_exact(&mut received).await.unwrap();
                 assert_eq!(received, piece);
-                assert_eq!(quick_ack.take(), !ends.contains(&end), "at {end}, in steps of {step}");
+                assert_eq!(input.take_ack(), !ends.contains(&end), "at {end}, in steps of {step}");
+                assert_eq!(input.has_unread(), !ends.contains(&end));
             }
         }
     }

@@ -26,7 +26,7 @@ use super::records::RecordReader;
 use super::stream::split;
 use crate::clock::Clock;
 use crate::config::{Config, is_certificate_name};
-use crate::network::{Connection, QuickAck, Reader, Writer};
+use crate::network::{Connection, Reader, SocketInput, Writer};
 
 /// How often the certificate for clients is issued again.
 const RENEW_EVERY: Duration = Duration::from_hours(24);
@@ -208,7 +208,7 @@ impl Credentials for SecretFiles {
         let connector = TlsConnector::from(Arc::clone(&loaded.nodes.client));
         let stream = connector.connect(name, buffered(connection)).await?;
         let secret = loaded.secret_of_peer(stream.get_ref().1)?;
-        Ok((split(stream, peer, QuickAck::default()), secret))
+        Ok((split(stream, peer, SocketInput::default()), secret))
     }
 
     async fn accept_peer(&self, connection: Connection) -> io::Result<(Connection, SecretId)> {
@@ -216,19 +216,19 @@ impl Credentials for SecretFiles {
         let acceptor = TlsAcceptor::from(Arc::clone(&loaded.nodes.server));
         let stream = acceptor.accept(buffered(connection)).await?;
         let secret = loaded.secret_of_peer(stream.get_ref().1)?;
-        Ok((split(stream, peer, QuickAck::default()), secret))
+        Ok((split(stream, peer, SocketInput::default()), secret))
     }
 
     async fn accept_client(
         &self,
         connection: Connection,
     ) -> io::Result<(Connection, Option<Presented>)> {
-        let Connection { reader, writer, peer, quick_ack } = connection;
-        let reader = RecordReader::new(reader, quick_ack.clone());
+        let Connection { reader, writer, peer, input } = connection;
+        let reader = RecordReader::new(reader, input.clone());
         let acceptor = TlsAcceptor::from(Arc::clone(&self.loaded.load().clients.0));
         let stream = acceptor.accept(join(reader, writer)).await?;
         let presented = stream.get_ref().1.peer_certificates().map(Presented::from);
-        Ok((split(stream, peer, quick_ack), presented))
+        Ok((split(stream, peer, input), presented))
     }
 
     fn verify_client(&self, chain: &Presented) -> Result<ClientCertificate, String> {

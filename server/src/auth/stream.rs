@@ -8,7 +8,7 @@ use std::task::{Context, Poll, ready};
 use security::TLS_FIRST_BYTE;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite};
 
-use crate::network::{Connection, QuickAck};
+use crate::network::{Connection, SocketInput};
 
 /// Waits for the first byte of a connection, and returns whether it begins a TLS handshake. The
 /// byte stays unread.
@@ -19,7 +19,7 @@ pub(super) async fn sniff(mut connection: Connection) -> io::Result<(Connection,
 }
 
 /// Splits a TLS stream into the halves of a connection.
-pub(super) fn split<S>(stream: S, peer: SocketAddr, quick_ack: QuickAck) -> Connection
+pub(super) fn split<S>(stream: S, peer: SocketAddr, input: SocketInput) -> Connection
 where
     S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
 {
@@ -28,7 +28,7 @@ where
         reader: Box::new(reader),
         writer: Box::new(Flushing { writer, taken: None }),
         peer,
-        quick_ack,
+        input,
     }
 }
 

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use plan::{self, BindContext, Budget, Plan, PlanError, Prepared, TypeNames};
+use plan::{self, BindContext, Budget, ClientDriver, LivePeers, Plan, PlanError, Prepared};
 use ring::HostId;
 use schema::access::Rights;
 use schema::{PeerMetadata, Snapshot};
@@ -67,7 +67,6 @@ impl Front {
         let InFlightRequest { statement, context, prepared: planned, known, shape, clock, .. } =
             request;
         let snapshot = self.snapshot()?;
-        let peers = self.parts.cluster.peer_metadata();
         // An earlier attempt of this request may have left its statements.
         planned.clear();
         let faults = self.parts.config.faults();
@@ -108,14 +107,13 @@ impl Front {
                 let statements = statements?;
                 planned.extend(statements.iter().map(|(prepared, _)| Arc::clone(prepared)));
                 let params = batch_params(batch);
-                let bind_context =
-                    self.bind_context(&params, context.type_names, &snapshot, rights, &peers);
+                let bind_context = self.bind_context(&params, context.driver, &snapshot, rights);
                 let bind_context = BindContext { client, spares_unread, ..bind_context };
                 return Ok(plan::bind_batch(batch.kind, &statements, &bind_context)?);
             }
         };
         context.note(|| format!("Planned under epoch {} of the metadata", snapshot.epoch()));
-        let bind_context = self.bind_context(params, context.type_names, &snapshot, rights, &peers);
+        let bind_context = self.bind_context(params, context.driver, &snapshot, rights);
         let plan =
             prepared.bind(&params.values, &BindContext { client, spares_unread, ..bind_context });
         planned.push(prepared);
@@ -172,10 +170,9 @@ impl Front {
     pub(super) fn bind_context<'a>(
         &'a self,
         params: &'a QueryParams,
-        type_names: TypeNames,
+        driver: ClientDriver,
         snapshot: &'a Snapshot,
         rights: &'a Rights,
-        peer_metadata: &'a BTreeMap<HostId, PeerMetadata>,
     ) -> BindContext<'a> {
         let wall_us = self.parts.clock.wall_us();
         BindContext {
@@ -192,11 +189,18 @@ impl Front {
             paging_state: params.paging_state.as_deref(),
             snapshot,
             rights,
-            type_names,
+            driver,
             local: &self.parts.local,
-            peer_metadata,
+            peer_metadata: self.parts.cluster.as_ref(),
             limits: &self.limits,
         }
+    }
+}
+
+impl LivePeers for Cluster {
+    fn live_peers(&self) -> BTreeMap<HostId, PeerMetadata> {
+        let (known, alive) = (self.peer_metadata(), self.alive());
+        alive.iter().filter_map(|host| Some((*host, *known.get(host)?))).collect()
     }
 }
 

@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use plan::{
-    BindContext, BindInputs, Budget, ConditionalPlan, FoundRows, PageOp, Plan, Prepared,
-    ReadRowPlan, TypeNames,
+    BindContext, BindInputs, Budget, ClientDriver, ConditionalPlan, FoundRows, PageOp, Plan,
+    Prepared, ReadRowPlan,
 };
 use schema::access::Rights;
 use schema::{Order, PartitionPrefix, RowCopy, RowKey, Snapshot, Table};
@@ -153,8 +153,8 @@ impl Front {
         let planned = statements.iter().map(|it| self.plan_statement(it, &snapshot, &texts));
         let planned = planned.collect::<Result<Vec<_>, _>>()?;
         let params = default_params(level);
-        let (rights, peers) = (Rights::anonymous(), self.parts.cluster.peer_metadata());
-        let own = self.bind_context(&params, TypeNames::default(), &snapshot, &rights, &peers);
+        let rights = Rights::anonymous();
+        let own = self.bind_context(&params, ClientDriver::default(), &snapshot, &rights);
         let context = BindContext { wall_us, write_time_us, operation, ..own };
         Ok(match (form, planned.as_slice()) {
             (Form::Single, [(prepared, values)]) => prepared.bind(values, &context)?,

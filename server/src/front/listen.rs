@@ -53,9 +53,9 @@ impl Front {
             }
             match self.take_place() {
                 Ok(place) => {
-                    let Connection { reader, writer, peer, quick_ack } = connection;
+                    let Connection { reader, writer, peer, input } = connection;
                     let arrival =
-                        Arrival { place: Some(place), quick_ack, pauses, ..Arrival::from(peer) };
+                        Arrival { place: Some(place), input, pauses, ..Arrival::from(peer) };
                     tokio::spawn(async move {
                         front.hold_while_starting(hold).await;
                         Session::new(front, reader, writer, arrival).run().await;
@@ -112,10 +112,9 @@ impl Front {
             else {
                 return;
             };
-            let Connection { reader, writer, peer, quick_ack } = connection;
+            let Connection { reader, writer, peer, input } = connection;
             let ticket = Some(Arc::clone(&ticket));
-            let arrival =
-                Arrival { peer, is_tls, certificate, quick_ack, pauses, ticket, place: None };
+            let arrival = Arrival { peer, is_tls, certificate, input, pauses, ticket, place: None };
             self.hold_while_starting(hold).await;
             Box::pin(Session::new(self, reader, writer, arrival).run()).await;
         };

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use bytes::BytesMut;
-use plan::{Prepared, TypeNames};
+use plan::{ClientDriver, Prepared};
 use repair::version::{ClientClock, ClientId, WriteWarnings};
 use schema::access::Actor;
 use schema::{RowCopy, Table};
@@ -195,8 +195,8 @@ pub(super) struct RequestContext {
     pub(super) actor: Actor,
     /// The session's keyspace.
     pub(super) keyspace: Option<Arc<str>>,
-    /// The form of type names that the client can parse.
-    pub(super) type_names: TypeNames,
+    /// The client's driver.
+    pub(super) driver: ClientDriver,
     /// The compression of the reply frame.
     pub(super) compression: Option<Compression>,
     /// The id of the result columns that the client expects, if it sent one (protocol v5).

@@ -21,14 +21,14 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::BytesMut;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, FusedFuture as _, OptionFuture};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
-use plan::TypeNames;
+use plan::ClientDriver;
 use repair::version::ClientClock;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::task::yield_now;
-use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 use wire::{
     Compression, ErrorKind, ErrorReply, EventKind, Frame, FrameCodec, ReplyWriter, Request,
@@ -64,10 +64,6 @@ const LINGER: Duration = Duration::from_millis(200);
 /// connection. A request that it sends later causes a reset, and drivers then fail the requests
 /// whose replies they have not processed yet.
 const LINGER_BUSY: Duration = Duration::from_secs(2);
-
-/// How long a connection stays open after a pause of the node, to refuse the writes that have
-/// waited. If it closed at once, drivers would send them to another node.
-const REFUSE_AFTER_PAUSE: Duration = Duration::from_millis(500);
 
 /// A client that reads none of its pending replies for this long is disconnected.
 const STALL_MAX: Duration = Duration::from_secs(30);
@@ -124,7 +120,7 @@ pub(super) struct Session<R, W> {
     keyspace: Option<Arc<str>>,
     compression: Option<Compression>,
     subscription: Option<Subscription>,
-    type_names: TypeNames,
+    driver: ClientDriver,
     is_reading: bool,
     client: Client,
     /// When the client last read something, or last had nothing to read.
@@ -143,6 +139,8 @@ pub(super) struct Session<R, W> {
     slots: Slots,
     /// Set while the requests that have waited too long for a slot are refused.
     is_refusing: bool,
+    /// When the connection closes, after a pause of the node.
+    closes_at: Option<Instant>,
 }
 
 impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
@@ -182,7 +180,7 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
             keyspace: None,
             compression: None,
             subscription: None,
-            type_names: TypeNames::default(),
+            driver: ClientDriver::default(),
             is_reading: true,
             client: Client::Speaks,
             taken_at,
@@ -195,6 +193,7 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
             holding,
             slots,
             is_refusing: false,
+            closes_at: None,
         }
     }
 
@@ -215,17 +214,10 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
 
     async fn serve(mut self) {
         let startup_by = self.front.parts.clock.now() + STARTUP_MAX;
-        // Create this future once, because each new one registers itself under a lock.
-        let closed = self.entrance.close.clone().cancelled_owned();
+        // Create these futures once, because each new one registers itself under a lock.
+        let mut closed = pin!(self.entrance.close.clone().cancelled_owned());
         let connection = Arc::clone(&self.connection);
-        let mut draining = pin!(async {
-            tokio::select! {
-                biased;
-                () = closed => {}
-                // A long read would keep the connection open.
-                () = connection.pauses.paused().then(|()| sleep(REFUSE_AFTER_PAUSE)) => connection.hung_up.cancel(),
-            }
-        });
+        let mut paused = pin!(connection.pauses.paused().fuse());
         while self.has_work() {
             self.take_finished();
             if !self.out.is_empty() && self.in_flight() > 0 {
@@ -241,7 +233,11 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
                 self.take_requests();
             } else if self.has_work() {
                 self.count_memory();
-                self.turn(startup_by, draining.as_mut()).await;
+                self.turn(startup_by, closed.as_mut(), paused.as_mut()).await;
+                if paused.is_terminated() && self.closes_at.is_none() {
+                    // The connection was spared, so watch for the next pause.
+                    paused.set(connection.pauses.paused().fuse());
+                }
             }
         }
         // Signal the end of the stream. An error only means that the client is already gone.
@@ -267,8 +263,7 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
             // Strangers have their own limits, and must not use up the budget of clients.
             return;
         }
-        let unopened = self.segments.as_ref().map_or(0, |it| it.waiting_bytes());
-        self.holding.resize(self.out.len() + self.inbound.len() + unopened);
+        self.holding.resize(self.out.len() + self.undecoded_bytes());
         self.holding.note_waiting(self.out.len(), self.taken_at);
         self.note_backlog();
     }
@@ -315,7 +310,12 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
     }
 
     /// Waits for the next event and handles it.
-    async fn turn(&mut self, startup_by: Instant, draining: Pin<&mut impl Future<Output = ()>>) {
+    async fn turn(
+        &mut self,
+        startup_by: Instant,
+        closed: Pin<&mut impl Future<Output = ()>>,
+        paused: Pin<&mut impl Future<Output = ()>>,
+    ) {
         let has_room = !self.has_waiting && self.has_room();
         // No request of its own will wake this connection.
         let awaits_slot = self.has_waiting
@@ -328,10 +328,7 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
         self.slots.release(self.slots_used());
         let (read_max, timeouts) = (self.read_max(), &self.front.parts.config.timeouts);
         let may_tell = self.is_reading && self.out.len() < EVENT_BACKLOG_MAX;
-        let received = match &mut self.segments {
-            None => &mut self.inbound,
-            Some(segments) => segments.received(),
-        };
+        let received = intake::receive_buffer(&mut self.segments, &mut self.inbound);
         // Reading a little ahead shows whether a client with many long requests has gone.
         let looks_ahead = self.entrance.step == Step::Admitted
             && self.out.len() < OUT_MAX
@@ -347,8 +344,12 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
             let until = if awaits_startup { startup_by } else { self.taken_at + STALL_MAX };
             sleep_until(until).await;
         };
+        let was_paused = self.closes_at.is_some();
+        let refused_enough = async { OptionFuture::from(self.closes_at.map(sleep_until)).await };
         tokio::select! {
             biased;
+            // This comes first, to see the connection as the pause has left it.
+            () = paused, if self.is_reading => self.after_pause(),
             // The caller collects the returned requests.
             () = poll_fn(|cx| self.outbox.poll(cx)), if self.under_way > 0 => {}
             Some(attempt) = self.running.next(), if !self.running.is_empty() => {
@@ -363,7 +364,12 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
                 self.after_write(written.is_ok_and(|count| count > 0));
             }
             // This precedes the read. Otherwise a busy client could keep the node from stopping.
-            () = draining, if self.is_reading => self.is_reading = false,
+            () = closed, if self.is_reading => self.is_reading = false,
+            _ = refused_enough, if self.is_reading && was_paused => {
+                self.is_reading = false;
+                // A long read would keep the connection open.
+                self.connection.hung_up.cancel();
+            }
             () = timed_out, if awaits_startup || is_stalled => self.abandon(),
             () = self.holding.is_given_up(), if is_stalled => self.abandon(),
             () = self.pending_reads.wait_until_due(), if !self.pending_reads.is_empty() => {
@@ -477,11 +483,10 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
 
     fn execute(&mut self, statement: StatementRequest, context: RequestContext, bytes: usize) {
         let mut request = InFlightRequest::new(statement, context, bytes);
+        let is_alone = self.undecoded_bytes() + self.out.len() + self.in_flight() == 0;
         if let Some((estimate, sent_us)) = self.clock.as_mut().zip(request.statement.timestamp_us())
         {
-            let unopened = self.segments.as_ref().map_or(0, |it| it.waiting_bytes());
-            let buffered = unopened + self.inbound.len() + self.out.len();
-            request.is_alone = buffered + self.running.len() + self.under_way == 0;
+            request.is_alone = is_alone;
             let time = &self.front.time;
             let clock =
                 estimate.note(sent_us, time.local_us(request.context.begun), request.is_alone);
@@ -549,7 +554,7 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
             client: Arc::clone(&self.connection),
             actor: self.entrance.actor.clone(),
             keyspace: self.keyspace.clone(),
-            type_names: self.type_names,
+            driver: self.driver,
             compression: self.compression,
             known_columns: None,
             may_skip_columns: false,

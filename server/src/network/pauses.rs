@@ -42,11 +42,11 @@ pub struct PauseDetector {
     paused: Notify,
 }
 
-/// Reports the pauses since its creation. The default value reports none.
-#[derive(Debug, Clone, Default)]
+/// Reports the pauses since its creation or renewal. The default value reports none.
+#[derive(Debug, Default)]
 pub struct PauseWatch {
     detector: Option<Arc<PauseDetector>>,
-    earlier_pauses: u64,
+    earlier_pauses: AtomicU64,
 }
 
 impl PauseDetector {
@@ -85,7 +85,7 @@ impl PauseDetector {
         self.count();
         // With the lock, the watch cannot get the notification of an earlier pause.
         let _last_beat = self.last_beat.lock();
-        let earlier_pauses = self.pauses.load(Ordering::Acquire);
+        let earlier_pauses = self.pauses.load(Ordering::Acquire).into();
         PauseWatch { detector: Some(Arc::clone(self)), earlier_pauses }
     }
 
@@ -101,10 +101,29 @@ impl PauseDetector {
     }
 }
 
+impl Clone for PauseWatch {
+    fn clone(&self) -> Self {
+        let earlier_pauses = self.earlier_pauses.load(Ordering::Acquire).into();
+        Self { detector: self.detector.clone(), earlier_pauses }
+    }
+}
+
 impl PauseWatch {
     /// Whether the node was paused.
     pub fn was_paused(&self) -> bool {
-        self.detector.as_ref().is_some_and(|detector| detector.count() != self.earlier_pauses)
+        let earlier_pauses = self.earlier_pauses.load(Ordering::Acquire);
+        self.detector.as_ref().is_some_and(|detector| detector.count() != earlier_pauses)
+    }
+
+    /// Forgets the pauses so far if `is_harmless`, and returns its result. A pause during that
+    /// call is still reported.
+    pub fn renew_if(&self, is_harmless: impl FnOnce() -> bool) -> bool {
+        let renewed = self.detector.as_ref().map(PauseDetector::watch).unwrap_or_default();
+        let is_harmless = is_harmless();
+        if is_harmless {
+            self.earlier_pauses.store(renewed.earlier_pauses.into_inner(), Ordering::Release);
+        }
+        is_harmless
     }
 
     /// Completes after a pause. Each poll checks the heartbeat, so this guards the later branches
@@ -172,6 +191,13 @@ mod tests {
         clock.advance(TIMEOUT * 2);
         assert!(watch.was_paused());
         assert!(!detector.watch().was_paused());
+        assert!(!watch.renew_if(|| false) && watch.was_paused());
+        assert!(watch.renew_if(|| true) && !watch.was_paused());
+        watch.renew_if(|| {
+            clock.advance(TIMEOUT * 2);
+            true
+        });
+        assert!(watch.was_paused());
     }
 
     #[tokio::test]

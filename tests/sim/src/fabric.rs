@@ -25,7 +25,7 @@ use async_trait::async_trait;
 use harness::reorder::FrameAction;
 use parking_lot::Mutex;
 use server::clock::Random;
-use server::network::{Connection, ListenSocket, Network, PEER_SILENCE_MAX, Purpose, QuickAck};
+use server::network::{Connection, ListenSocket, Network, PEER_SILENCE_MAX, Purpose, SocketInput};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use turmoil::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use turmoil::net::{TcpListener, TcpStream};
@@ -244,7 +244,7 @@ impl Fabric {
             },
             writer: Box::new(TracedWriter { end: writing, inner: writer }),
             peer: remote,
-            quick_ack: QuickAck::default(),
+            input: SocketInput::default(),
         })
     }
 }

@@ -15,6 +15,7 @@ use super::describe::id_of;
 use super::table::{
     NodeTable, Record, Rows, SystemTable, View, clustering, partition, regular, text,
 };
+use crate::context::ClientDriver;
 
 /// The Cassandra release whose system tables these imitate. Drivers use it to choose their schema
 /// parser.
@@ -163,7 +164,13 @@ fn truncations(view: &View<'_>) -> Option<Value> {
 
 fn peers(view: &View<'_>) -> Vec<Record> {
     let address = |peer: &Member| ("rpc_address", Value::Inet(peer.cql.ip()));
-    let peers = others(view, |internode| internode.ip());
+    // This table has no ports, so the Node.js driver would mix up the nodes of one IP address.
+    let is_mistaken = |peer: &Member| {
+        let mut addresses = view.snapshot.value.members.iter().map(|member| member.cql);
+        view.driver == ClientDriver::NodeJs
+            && addresses.any(|other| other.ip() == peer.cql.ip() && other != peer.cql)
+    };
+    let peers = others(view, |internode| internode.ip()).filter(|peer| !is_mistaken(peer));
     peers.map(|peer| [common(view, peer), vec![address(peer)]].concat()).collect()
 }
 
@@ -209,7 +216,8 @@ fn others<'a, Key: Ord>(
 }
 
 /// Returns the schema version that a peer last reported. Drivers use it to wait for schema
-/// agreement. If the peer has not reported one yet, this node's version is assumed.
+/// agreement. A peer that is down or has not reported one gets this node's version, so that no
+/// driver waits for it.
 fn schema_version(view: &View<'_>, peer: HostId) -> Uuid {
     view.peer_metadata.get(&peer).map_or(view.snapshot.schema_version, |known| known.schema_version)
 }

@@ -142,13 +142,13 @@ impl SystemSelect {
         if let Some(state) = request.paging_state {
             return LocalRows::after(&self.columns, state).map(SystemAnswer::Rows);
         }
-        let BindContext { snapshot, type_names, local, peer_metadata, rights, .. } = *request;
+        let BindContext { snapshot, driver, local, peer_metadata, rights, .. } = *request;
         Ok(match table.rows {
             Rows::Of(records) => SystemAnswer::Rows(bound.rows(records(&View {
                 snapshot,
-                type_names,
+                driver,
                 local,
-                peer_metadata,
+                peer_metadata: &peer_metadata.live_peers(),
                 own: tables_of(snapshot).collect(),
                 shows_hashes: rights.is_superuser(),
             }))?),

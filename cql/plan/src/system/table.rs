@@ -6,7 +6,7 @@ use ring::HostId;
 use schema::{PeerMetadata, Snapshot};
 use types::{CqlType, Value};
 
-use crate::context::{LocalNode, TypeNames};
+use crate::context::{ClientDriver, LocalNode};
 
 /// A table that this node serves locally.
 #[derive(Debug)]
@@ -49,7 +49,7 @@ pub(super) enum Part {
 /// The inputs from which system table rows are built.
 pub(super) struct View<'a> {
     pub(super) snapshot: &'a Snapshot,
-    pub(super) type_names: TypeNames,
+    pub(super) driver: ClientDriver,
     pub(super) local: &'a LocalNode,
     pub(super) peer_metadata: &'a BTreeMap<HostId, PeerMetadata>,
     /// Every system table of the cluster.
@@ -61,9 +61,9 @@ pub(super) struct View<'a> {
 impl View<'_> {
     /// Formats a type name as the requesting client expects it.
     pub(super) fn type_name(&self, kind: &str) -> String {
-        match self.type_names {
-            TypeNames::Quoted => kind.to_owned(),
-            TypeNames::Bare => kind.replace('"', ""),
+        match self.driver {
+            ClientDriver::Rust => kind.replace('"', ""),
+            ClientDriver::NodeJs | ClientDriver::Other => kind.to_owned(),
         }
     }
 

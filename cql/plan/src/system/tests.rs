@@ -12,7 +12,8 @@ use super::table::{NodeTable, Part, Rows, View};
 use super::{tables, traces, views};
 use crate::fixture::{DecodedResult, Fixture, Sent, member, shown, specs, values};
 use crate::{
-    BindContext, HintStats, Plan, PlanError, Record, RepairStats, RequestStats, TypeNames, records,
+    BindContext, ClientDriver, HintStats, Plan, PlanError, Record, RepairStats, RequestStats,
+    records,
 };
 
 fn ask(fixture: &Fixture, text: &str) -> Result<DecodedResult, PlanError> {
@@ -126,7 +127,7 @@ fn every_table_has_valid_types_and_matching_rows() {
         let Rows::Of(records) = table.rows else { continue };
         let records = records(&View {
             snapshot,
-            type_names: TypeNames::Quoted,
+            driver: ClientDriver::Other,
             local,
             peer_metadata,
             own: tables().collect(),
@@ -155,10 +156,11 @@ fn names_of_types_have_no_quotes_for_clients_that_cannot_read_them() {
         ),
     ] {
         let prepared = fixture.prepare(text).unwrap();
-        for (type_names, wanted) in
-            [(TypeNames::Quoted, quoted.to_owned()), (TypeNames::Bare, quoted.replace('"', ""))]
-        {
-            let request = BindContext { type_names, ..fixture.request() };
+        for (driver, wanted) in [
+            (ClientDriver::Other, quoted.to_owned()),
+            (ClientDriver::Rust, quoted.replace('"', "")),
+        ] {
+            let request = BindContext { driver, ..fixture.request() };
             let plan = prepared.bind(&values(&[]), &request).unwrap();
             let Plan::Rows(rows) = plan else { panic!("{text}: {plan:?}") };
             assert_eq!(shown(&rows.columns, |out| rows.write(out)).texts(), [wanted]);
@@ -201,6 +203,25 @@ fn a_reused_address_shows_only_the_member_that_has_it_now() {
         assert_eq!(rows(&fixture), [format!("{} | {}", internode.ip(), moved.host.0)]);
         (fixture.local.host, fixture.local.internode) = (moved.host, internode);
         assert_eq!(rows(&fixture), [format!("127.0.0.1 | {}", members[0].host.0)]);
+    }
+}
+
+#[test]
+fn only_the_node_js_driver_lacks_the_peers_that_share_an_ip_address() {
+    let mut fixture = Fixture::new();
+    let members = fixture.snapshot.value.members.clone();
+    let cql = (members[0].cql.ip(), 9242).into();
+    fixture.change(&MetadataChange::Join(Member { cql, ..members[1].clone() }));
+    let prepared = fixture.prepare("SELECT rpc_address FROM system.peers").unwrap();
+    for (name, wanted) in [
+        ("Apache Cassandra Node.js Driver", &["127.0.0.3"][..]),
+        ("DataStax Node.js Driver for Apache Cassandra", &["127.0.0.3"]),
+        ("ScyllaDB Rust Driver", &["127.0.0.1", "127.0.0.3"]),
+        ("", &["127.0.0.1", "127.0.0.3"]),
+    ] {
+        let request = BindContext { driver: ClientDriver::from_name(name), ..fixture.request() };
+        let Ok(Plan::Rows(rows)) = prepared.bind(&values(&[]), &request) else { panic!("{name}") };
+        assert_eq!(shown(&rows.columns, |out| rows.write(out)).texts(), wanted, "{name}");
     }
 }
 

@@ -14,7 +14,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use plan::{ConnectedClient, TypeNames};
+use plan::{ClientDriver, ConnectedClient};
 use repair::version::ClientId;
 use schema::access::Actor;
 use security::ClientCertificate;
@@ -26,7 +26,7 @@ use wire::{AuthToken, Compression, ErrorKind, ErrorReply, SegmentReader, Startup
 use super::Session;
 use crate::auth::{Admission, Event, Login, LoginError, Presented, Registration, Ticket};
 use crate::front::framing::SegmentedOutput;
-use crate::network::{PauseWatch, QuickAck};
+use crate::network::{PauseWatch, SocketInput};
 
 /// The maximum length of a driver's name and of its version in `system_views.clients`.
 const DRIVER_CHARS_MAX: usize = 100;
@@ -37,7 +37,7 @@ pub(in crate::front) struct Arrival {
     pub(in crate::front) peer: SocketAddr,
     pub(in crate::front) is_tls: bool,
     pub(in crate::front) certificate: Option<Presented>,
-    pub(in crate::front) quick_ack: QuickAck,
+    pub(in crate::front) input: SocketInput,
     pub(in crate::front) pauses: PauseWatch,
     /// Its place among the connections that have not logged in, on a node with a secret.
     pub(in crate::front) ticket: Option<Arc<Ticket>>,
@@ -51,7 +51,7 @@ impl From<SocketAddr> for Arrival {
             peer,
             is_tls: false,
             certificate: None,
-            quick_ack: QuickAck::default(),
+            input: SocketInput::default(),
             pauses: PauseWatch::default(),
             ticket: None,
             place: None,
@@ -158,9 +158,7 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
         if let Err(error) = self.answer_startup(stream) {
             return self.refuse(stream, &error);
         }
-        if !startup.reads_quoted_types() {
-            self.type_names = TypeNames::Bare;
-        }
+        self.driver = ClientDriver::from_name(startup.option("DRIVER_NAME").unwrap_or_default());
         match self.version {
             Version::V4 => self.compression = compression,
             Version::V5 => self.begin_segments(compression),

@@ -5,11 +5,15 @@
 //! socket ─> segments (protocol v5) ─> `inbound` ─> frames ─> `Session::begin`
 //! ```
 
+use std::sync::Arc;
+use std::time::Duration;
+
 use bytes::BytesMut;
-use tokio::io::{AsyncRead, AsyncWrite};
+use futures::FutureExt as _;
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite};
 use tokio::time::Instant;
 use tokio_util::codec::Decoder;
-use wire::{Frame, FramingError};
+use wire::{Frame, FramingError, SegmentReader};
 
 use super::admission::Step;
 use super::{Client, OUT_MAX, READ_MAX, READ_MIN, Session};
@@ -19,6 +23,10 @@ use crate::memory::{LARGE_BYTES, SLOT_BYTES};
 
 /// A longer request is parsed on the threads for expensive requests.
 const HEAVY_BYTES: usize = 256 << 10;
+
+/// How long a connection stays open after a pause of the node, to refuse the writes that have
+/// waited. If it closed at once, drivers would send them to another node.
+const REFUSE_AFTER_PAUSE: Duration = Duration::from_millis(500);
 
 /// Replaces [`OUT_MAX`] before the client is admitted.
 const STRANGER_OUT_MAX: usize = 4 << 10;
@@ -70,13 +78,43 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
             self.connection.hung_up.cancel();
             return;
         }
-        let received = match &mut self.segments {
-            None => &mut self.inbound,
-            Some(segments) => segments.received(),
-        };
+        let received = receive_buffer(&mut self.segments, &mut self.inbound);
         let is_full = received.len() == received.capacity();
         self.read_size = if is_full { (self.read_size * 2).min(self.read_max()) } else { READ_MIN };
         self.take_requests();
+    }
+
+    /// Closes the connection soon, unless it is idle and this node is the cluster's sole member.
+    ///
+    /// An old write may still wait in the client's TCP queue. It would undo the later writes that
+    /// other members have accepted during the pause.
+    pub(super) fn after_pause(&mut self) {
+        let is_sole_member = self.front.serving().is_some_and(|it| it.value.members.len() == 1);
+        let connection = Arc::clone(&self.connection);
+        if !is_sole_member || !connection.pauses.renew_if(|| self.is_idle()) {
+            self.closes_at = Some(self.front.parts.clock.now() + REFUSE_AFTER_PAUSE);
+        }
+    }
+
+    /// Whether no request is running or has begun to arrive.
+    fn is_idle(&mut self) -> bool {
+        if self.in_flight() + self.undecoded_bytes() > 0
+            || self.codec.is_within_frame(&self.inbound)
+            || self.entrance.login.is_some()
+        {
+            return false;
+        }
+        // Only a read shows what the TLS library has decrypted.
+        let received = receive_buffer(&mut self.segments, &mut self.inbound);
+        let Some(read) = self.reader.read_buf(received).now_or_never() else {
+            return !self.entrance.arrival.input.has_unread();
+        };
+        self.after_read(read.unwrap_or(0));
+        false
+    }
+
+    pub(super) fn undecoded_bytes(&self) -> usize {
+        self.inbound.len() + self.segments.as_ref().map_or(0, |it| it.waiting_bytes())
     }
 
     /// Starts the received requests, up to the connection's limits.
@@ -147,7 +185,7 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
     fn acknowledge_partial_request(&self) {
         let is_within_segment = self.segments.as_ref().is_some_and(|it| it.waiting_bytes() > 0);
         if is_within_segment || self.codec.is_within_frame(&self.inbound) {
-            self.entrance.arrival.quick_ack.request();
+            self.entrance.arrival.input.request_ack();
         }
     }
 
@@ -182,6 +220,14 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
             self.poll_running();
         }
     }
+}
+
+/// Returns the buffer into which the socket is read.
+pub(super) fn receive_buffer<'a>(
+    segments: &'a mut Option<Box<SegmentReader>>,
+    inbound: &'a mut BytesMut,
+) -> &'a mut BytesMut {
+    segments.as_mut().map_or(inbound, |segments| segments.received())
 }
 
 /// Whether `frames` starts with a whole frame that has a body. A driver's heartbeat has none.

@@ -11,7 +11,7 @@ use schema::{ClusterMetadata, Snapshot};
 use tokio::io::{DuplexStream, ReadHalf, WriteHalf, duplex, split};
 use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use uuid::Uuid;
 
 use super::*;
@@ -23,7 +23,7 @@ use crate::coord::{BACKGROUND_MAX, Coordinator, CoordinatorParts, ReplicaPlanCac
 use crate::faults::Faults;
 use crate::front::events::tests::{create_keyspace, drop_keyspace, founded};
 use crate::front::{Coverage, FrontParts, NodeViews, ViewFailure};
-use crate::network::{QuickAck, TcpNetwork};
+use crate::network::{SocketInput, TcpNetwork};
 use crate::peer::{Class, Handshake, Hello, PROTOCOL, Peers, Pool, PoolOptions};
 use crate::register::{MetadataCache, Proposals};
 use crate::replica::{Replica, StandInQuota};
@@ -202,7 +202,7 @@ struct Connected {
     reader: ReadHalf<DuplexStream>,
     writer: WriteHalf<DuplexStream>,
     session: JoinHandle<()>,
-    quick_ack: QuickAck,
+    input: SocketInput,
 }
 
 impl Connected {
@@ -212,10 +212,10 @@ impl Connected {
         let (near, far) = duplex(bytes);
         let (reader, writer) = split(far);
         let arrival = Arrival::from(ADDRESS);
-        let quick_ack = arrival.quick_ack.clone();
+        let input = arrival.input.clone();
         let session = tokio::spawn(Session::new(Arc::clone(&front), reader, writer, arrival).run());
         let (reader, writer) = split(near);
-        Self { front, reader, writer, session, quick_ack }
+        Self { front, reader, writer, session, input }
     }
 
     /// A client of a single-node cluster that has registered for schema events.
@@ -308,13 +308,13 @@ async fn only_input_that_ends_inside_a_request_is_acknowledged_at_once() {
                 // A socket clears the request with each read, so only the last read counts.
                 let (start, end) = piece.split_at(piece.len() - 1);
                 for part in [start, end] {
-                    client.quick_ack.take();
+                    client.input.take_ack();
                     client.writer.write_all(part).await.unwrap();
                     // The paused clock advances only when the session waits.
                     sleep(Duration::from_millis(1)).await;
                 }
                 let case = format!("v{version}, {left} of {} bytes left", request.len());
-                assert_eq!(client.quick_ack.take(), left > 0, "{case}");
+                assert_eq!(client.input.take_ack(), left > 0, "{case}");
             }
         }
         assert!(!client.session.is_finished());

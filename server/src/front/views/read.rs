@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use api::{MissingNode, View};
 use bytes::Bytes;
-use plan::{LocalRows, Plan, PlanError, TypeNames};
+use plan::{ClientDriver, LocalRows, Plan, PlanError};
 use schema::access::{Actor, Rights};
 use serde_json::Value as Json;
 use sql::Name;
@@ -109,12 +109,11 @@ impl Front {
         let params = QueryParams { paging_state, ..default_params(Consistency::One) };
         let snapshot = self.snapshot()?;
         let prepared = plan::prepare(select, None, &snapshot)?;
-        let peer_metadata = self.parts.cluster.peer_metadata();
         // Without a role, the admin port or the requesting node has checked its client.
-        let (names, all) = (TypeNames::Quoted, Rights::anonymous());
+        let all = Rights::anonymous();
         let rights = actor.map_or(Ok(&all), |actor| snapshot.rights.of(actor));
         let rights = rights.map_err(PlanError::from)?;
-        let request = self.bind_context(&params, names, &snapshot, rights, &peer_metadata);
+        let request = self.bind_context(&params, ClientDriver::Other, &snapshot, rights);
         match prepared.bind(&params.values, &request)? {
             Plan::Rows(rows) => Ok((rows, Coverage::default())),
             Plan::Node(query) => self.query_view(*query).await,

@@ -12,7 +12,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use server::clock::{Clock as _, SystemClock};
-use server::network::{Connection, ListenSocket, Network, Purpose, QuickAck, Reader, Writer};
+use server::network::{Connection, ListenSocket, Network, Purpose, Reader, SocketInput, Writer};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, Sleep, sleep};
@@ -63,10 +63,10 @@ impl Network for CountingNetwork {
             reader: far_reader,
             writer: far_writer,
             peer,
-            quick_ack: QuickAck::default(),
+            input: SocketInput::default(),
         };
         port.send(accepted).map_err(|_| io::ErrorKind::ConnectionRefused)?;
-        Ok(Connection { reader, writer, peer: to, quick_ack: QuickAck::default() })
+        Ok(Connection { reader, writer, peer: to, input: SocketInput::default() })
     }
 
     async fn listen(&self, at: SocketAddr, _: Purpose) -> io::Result<Box<dyn ListenSocket>> {
