@@ -5,7 +5,7 @@
 #   docker compose up --detach
 #
 # Stock drivers in other containers then discover addresses that they cannot reach. Nodes that
-# --scale adds are not published.
+# --scale adds are not published. The Node.js and Go drivers use only one node.
 services:
   north1:
     environment:

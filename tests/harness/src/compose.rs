@@ -129,6 +129,7 @@ impl Compose {
     pub fn script(&self, directory: &Path, script: &str, input: &str) -> Result<String> {
         let program = composer(&["--project-name", &self.project]).join(" ");
         let script = script.replace(" exec -T ", " exec ").replace(" exec ", " exec -T ");
+        let script = script.replace("docker_default", &self.network());
         let script = format!("printf %s \"$0\" | ({})", script.replace("docker compose", &program));
         let mut command = Command::new("sh");
         command.args(["-c", &script, input]).current_dir(directory).envs(&self.environment);

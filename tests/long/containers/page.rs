@@ -1,6 +1,7 @@
 //! Follows the Compose sections of `docs/how-to/containers.md` as they are printed.
 
 use std::fs;
+use std::net::{IpAddr, TcpListener};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -8,6 +9,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use harness::commands::succeed_on;
 use harness::compose::{Compose, NODES};
 use harness::manual::{Manual, command_lines};
+use harness::terminal::plain;
 use harness::{admin, place, wait};
 use tempfile::TempDir;
 
@@ -52,6 +54,18 @@ impl<'a> Reader<'a> {
         bail!("north1 has no replicas")
     }
 
+    /// Gives each node a fixed port for the next `up`, and returns their endpoints on the host.
+    pub(super) fn choose_ports(&mut self, first: u16) -> Result<Vec<String>> {
+        // Outgoing connections do not take these ports.
+        let free = (first..20_000).filter(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok());
+        let mut endpoints = Vec::new();
+        for (prefix, port) in ["", "NORTH2_", "NORTH3_", "SOUTH_", "SOUTH2_"].iter().zip(free) {
+            self.run(&format!("export {prefix}CQL_PORT={port}"), "")?;
+            endpoints.push(format!("127.0.0.1:{port}"));
+        }
+        Ok(endpoints)
+    }
+
     /// Returns a path in the reader's checkout.
     pub(super) fn path(&self, path: &str) -> PathBuf {
         self.checkout.path().join(path)
@@ -64,20 +78,27 @@ impl<'a> Reader<'a> {
         let section =
             page.split("\n#").find(|it| it.trim_start_matches(['#', ' ']).starts_with(heading));
         let section = section.with_context(|| format!("{PAGE} has no section {heading}"))?;
-        let mut last = (String::new(), "", String::new());
+        let mut last = (String::new(), String::new());
         for block in section.split("```").skip(1).step_by(2) {
             match block.split_once('\n') {
                 Some(("sh", lines)) => {
                     for line in command_lines(lines) {
                         let output = self.run(&line, "")?;
-                        last = (line, "", output);
+                        last = (line, output);
                     }
                 }
-                Some(("sql", input)) => last = (SHELL.to_owned(), input, self.run(SHELL, input)?),
-                Some(("text", expected)) if shows(&last.2, expected) => {}
+                Some(("sql", input)) => {
+                    fs::write(self.path("docker/files/page.cql"), input)?;
+                    // Without a terminal, the shell would print its output for scripts.
+                    let shell = format!("stty cols 200 rows 50; {SHELL} -f page.cql");
+                    let line = format!("script --quiet --return --command '{shell}' /dev/null");
+                    let output = self.run(&line, "")?;
+                    last = (line, output);
+                }
+                Some(("text", expected)) if shows(&last.1, expected) => {}
                 Some(("text", expected)) => {
                     wait::until_ok(expected, Duration::from_mins(2), || {
-                        let output = self.run(&last.0, last.1)?;
+                        let output = self.run(&last.0, "")?;
                         ensure!(shows(&output, expected), "{output}");
                         Ok(())
                     })?;
@@ -119,13 +140,14 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// Whether `output` has each expected line. Addresses, column widths, the order and the roles of
-/// `north2` and `north3` may differ.
+/// Whether `output` has each expected line. Addresses, column widths, the order, the origins of
+/// writes, and the roles of `north2` and `north3` may differ.
 fn shows(output: &str, expected: &str) -> bool {
     let words = |line: &str| -> Vec<String> {
-        let varies =
-            |word: &&str| word.starts_with("--") || word.parse::<std::net::IpAddr>().is_ok();
-        let line = line.replace("north3", "north2");
+        let is_address = |word: &str| word.trim_matches(['(', ')']).parse::<IpAddr>().is_ok();
+        let varies = |word: &&str| word.starts_with("--") || is_address(word);
+        let line = plain(line).replace("north3", "north2");
+        let line = line.split(", written").next().unwrap_or_default();
         line.split_whitespace().filter(|word| !varies(word)).map(str::to_owned).collect()
     };
     let mut lines = expected.lines().map(words).filter(|line| !line.is_empty());

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 use std::fs::{self, Permissions};
-use std::net::TcpListener;
 use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
@@ -31,48 +31,49 @@ fn docker_run_and_testcontainers_give_a_database_with_a_schema_on_any_port() -> 
     require_engine()?;
     let _image = Compose::new("single")?;
     let project = place::scratch("single")?;
-    let schema = project.path().join("schema");
-    fs::create_dir(&schema)?;
-    fs::write(schema.join("app.cql"), SCHEMA)?;
-    for path in [schema.clone(), schema.join("app.cql")] {
-        fs::set_permissions(path, Permissions::from_mode(0o755))?;
-    }
-
-    let commands = command_lines(&examples::code(PAGE, "sh")?.concat());
-    let run = commands.iter().find(|line| line.starts_with("docker run")).context("no command")?;
-    let run = run.replace(":9042:", "::").replace(" starling ", &format!(" {IMAGE} "));
-    let id = output(Command::new("sh").args(["-c", &run]).current_dir(project.path()))?;
-    let container = Container(id.trim().to_owned());
-    let published = output(Command::new("docker").args(["port", &container.0, "9042"]))?;
-    let select = ["shell", published.trim(), "-e", "SELECT k FROM app.t"];
-    ensure!(settle("the port to open", || commands::succeed(&select))?.contains("tea"));
+    let (_container, published) = start_test_container(project.path())?;
     // Unlike the Python driver, this one dials the address that the node advertises.
     Runtime::new()?.block_on(async {
-        let session = SessionBuilder::new().known_node(published.trim()).build().await?;
+        let session = SessionBuilder::new().known_node(&published).build().await?;
         anyhow::Ok(session.query_unpaged("SELECT k FROM app.t", ()).await?)
     })?;
 
     let python = Python::with(&format!("{DRIVER} testcontainers==4.15.0"))?;
-    let arguments = [IMAGE.to_owned(), schema.display().to_string()];
+    let arguments = [IMAGE.to_owned(), project.path().join("schema").display().to_string()];
     let result = python.run("container_fixture.py", &arguments, LIMIT)?;
     assert_eq!(result["keys"], json!(["tea"]));
     eprintln!("from Testcontainers' start to the first row: {} s", result["seconds"]);
     Ok(())
 }
 
+/// Starts the page's test container in `project`, with the page's schema and [`SCHEMA`]. Returns
+/// its endpoint too.
+pub(super) fn start_test_container(project: &Path) -> Result<(Container, String)> {
+    let schema = project.join("schema");
+    fs::create_dir(&schema)?;
+    fs::write(schema.join("shop.cql"), examples::code(PAGE, "sql")?.remove(0) + SCHEMA)?;
+    for path in [schema.join("shop.cql"), schema] {
+        fs::set_permissions(path, Permissions::from_mode(0o755))?;
+    }
+    let commands = command_lines(&examples::code(PAGE, "sh")?.concat());
+    let run = commands.iter().find(|line| line.starts_with("docker run")).context("no command")?;
+    let run = run.replace(":9042:", "::").replace(" starling ", &format!(" {IMAGE} "));
+    let id = output(Command::new("sh").args(["-c", &run]).current_dir(project))?;
+    let container = Container(id.trim().to_owned());
+    let published = output(Command::new("docker").args(["port", &container.0, "9042"]))?;
+    let select = ["shell", published.trim(), "-e", "SELECT k FROM app.t"];
+    ensure!(settle("the port to open", || commands::succeed(&select))?.contains("tea"));
+    Ok((container, published.trim().to_owned()))
+}
+
 /// Adds `compose.host.yaml` to the running cluster, and reaches each node through its own port.
 pub(super) fn reach_all_nodes(reader: &mut Reader<'_>) -> Result<()> {
-    // Outgoing connections do not take these ports.
-    let free = (19_042..20_000_u16).filter(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok());
-    let ports: Vec<_> = free.take(NODES.len()).collect();
-    for (prefix, port) in ["", "NORTH2_", "NORTH3_", "SOUTH_", "SOUTH2_"].iter().zip(&ports) {
-        reader.run(&format!("export {prefix}CQL_PORT={port}"), "")?;
-    }
+    let endpoints = reader.choose_ports(19_042)?;
+    let first_port = endpoints[0].replace("127.0.0.1:", "");
     reader.follow("Ports")?;
-    let endpoints: Vec<_> = ports.iter().map(|port| format!("127.0.0.1:{port}")).collect();
     let python = Python::with(DRIVER)?;
     settle("the Python driver to reach all nodes", || {
-        let reached = python.run("each_node.py", &[ports[0].to_string()], LIMIT)?;
+        let reached = python.run("each_node.py", std::slice::from_ref(&first_port), LIMIT)?;
         ensure!(reached == json!(endpoints), "{reached}");
         Ok(())
     })?;
