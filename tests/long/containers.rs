@@ -1,6 +1,7 @@
 //! `docker/compose.yaml` on Docker: the image, and durability when containers are killed,
 //! paused, disconnected or given new addresses.
 
+mod application;
 mod backup;
 mod load;
 mod page;
@@ -56,6 +57,7 @@ fn the_image_is_small_works_as_its_page_says_and_stops_in_order_under_load() -> 
     reader.follow("Five nodes")?;
     wait_members(&compose, NODES.len())?;
     reader.choose_key()?;
+    reader.follow("Find the containers")?;
     reader.follow("Stop a node")?;
     wait::until_ok("the hint", Duration::from_mins(1), || {
         let hints = reader.run(SHELL, "SHOW HINTS;")?;
@@ -69,6 +71,8 @@ fn the_image_is_small_works_as_its_page_says_and_stops_in_order_under_load() -> 
     assert_eq!(names, BTreeSet::from(NODES));
     reader.follow("Watch the handoff")?;
     wait_members(&compose, NODES.len())?;
+    reader.follow("Partition the network")?;
+    wait_members(&compose, NODES.len())?;
     reader.follow("Export and back up")?;
     let exported = std::fs::read_to_string(reader.path("docker/files/carts.csv"))?;
     ensure!(exported.contains("alice") && exported.contains("tea"), "{exported}");
@@ -76,8 +80,7 @@ fn the_image_is_small_works_as_its_page_says_and_stops_in_order_under_load() -> 
     ensure!(restored.contains("tea"), "{restored}");
     let locked = compose.inspect("north2", "{{.Config.User}} {{.HostConfig.ReadonlyRootfs}}")?;
     assert_eq!(locked, "10001:10001 true");
-    let mut client = Client::connect(compose.address("north1")?)?;
-    DEFINITIONS.iter().try_for_each(|definition| client.run(definition))?;
+    define(&compose)?;
     let load = Load::new(&compose)?;
     load.run_while(|load| {
         load.during("a node gets SIGTERM", || {
@@ -101,8 +104,7 @@ fn nothing_acknowledged_is_lost_whatever_happens_to_the_containers() -> Result<(
     require_engine()?;
     let mut compose = Compose::new("faults")?;
     compose.up()?;
-    let mut client = Client::connect(compose.address("north1")?)?;
-    DEFINITIONS.iter().try_for_each(|definition| client.run(definition))?;
+    define(&compose)?;
     let load = Load::new(&compose)?;
     let wait = || thread::sleep(Duration::from_secs(3));
     load.run_while(|load| {
@@ -166,8 +168,7 @@ fn five_nodes_become_seven_and_five_again_by_scale_alone() -> Result<()> {
     require_engine()?;
     let compose = Compose::new("scale")?;
     compose.up()?;
-    let mut client = Client::connect(compose.address("north1")?)?;
-    DEFINITIONS.iter().try_for_each(|definition| client.run(definition))?;
+    define(&compose)?;
     let load = Load::new(&compose)?;
     load.run_while(|load| {
         for more in [2, 0, 1] {
@@ -201,6 +202,11 @@ fn an_open_cluster_is_scaled_and_secured_as_the_page_says() -> Result<()> {
     let status = reader.run("docker compose exec north1 starling secure status", "")?;
     ensure!(status.contains("the cluster is secured"), "{status}");
     Ok(())
+}
+
+fn define(compose: &Compose) -> Result<()> {
+    let mut client = Client::connect(compose.address("north1")?)?;
+    DEFINITIONS.iter().try_for_each(|definition| client.run(definition))
 }
 
 /// Waits until all nodes know `count` members, each up and done streaming.
@@ -244,8 +250,7 @@ fn every_panel_of_the_dashboard_has_data_after_a_load() -> Result<()> {
     ensure!(made.status.success(), "{}: {made:?}", script.display());
     let compose = Compose::new("observe")?;
     compose.up()?;
-    let mut client = Client::connect(compose.address("north1")?)?;
-    DEFINITIONS.iter().try_for_each(|definition| client.run(definition))?;
+    define(&compose)?;
     compose.run(&["--profile", "observe", "up", "--detach", "--no-build", "prometheus"])?;
     let prometheus = format!("http://{}:9090", compose.address("prometheus")?);
     compose.scale(1)?;
@@ -327,12 +332,15 @@ fn queries(dashboard: &Path) -> Result<Vec<String>> {
 
 fn ask(prometheus: &str, query: &str) -> Result<Value> {
     let url = format!("{prometheus}/api/v1/query");
-    let agent: ureq::Agent = ureq::Agent::config_builder().proxy(None).build().into();
-    let mut answer = agent.get(url).query("query", query).call()?;
+    let mut answer = agent().get(url).query("query", query).call()?;
     Ok(serde_json::from_str(&answer.body_mut().read_to_string()?)?)
 }
 
 fn get(url: &str) -> Result<Value> {
-    let agent: ureq::Agent = ureq::Agent::config_builder().proxy(None).build().into();
-    Ok(serde_json::from_str(&agent.get(url).call()?.body_mut().read_to_string()?)?)
+    Ok(serde_json::from_str(&agent().get(url).call()?.body_mut().read_to_string()?)?)
+}
+
+fn agent() -> ureq::Agent {
+    let config = ureq::Agent::config_builder().timeout_global(Some(Duration::from_mins(1)));
+    config.proxy(None).max_redirects(0).build().into()
 }

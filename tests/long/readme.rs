@@ -77,13 +77,13 @@ fn the_baskets_stay_writable_while_their_replicas_are_down() -> Result<()> {
 }
 
 /// Returns a page's program in one language, pointed at this cluster.
-fn here(page: &str, language: &str, host: &str) -> Result<String> {
+pub(crate) fn here(page: &str, language: &str, host: &str) -> Result<String> {
     let program = examples::code(page, language)?.pop().context("the page has no program")?;
     Ok(program.replace("127.0.0.1", host))
 }
 
 /// Runs a program that must succeed, and returns its stdout.
-fn printed(command: &mut Command, limit: Duration) -> Result<String> {
+pub(crate) fn printed(command: &mut Command, limit: Duration) -> Result<String> {
     let outcome = wait::run(command, limit)?;
     ensure!(outcome.status.success(), "{command:?}: {}\n{}", outcome.status, outcome.stderr);
     Ok(outcome.stdout)
