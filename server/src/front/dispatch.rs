@@ -127,8 +127,8 @@ impl Front {
         if let Err(error @ ErrorReply { kind: ErrorKind::Unauthorized, .. }) = &done {
             self.audit_refusal(&request, error);
         }
-        if let Err(error @ ErrorReply { kind: ErrorKind::Unavailable { .. }, .. }) = &mut done {
-            self.name_down_nodes(error);
+        if let Err(error) = &mut done {
+            self.explain_unavailable(error, &request.prepared);
         }
         if request.has_written {
             done = done.map_err(|error| errors::of_repeated_write(error, request.level()));

@@ -3,15 +3,17 @@
 //! Invariant: drivers repeat any request after `Overloaded`, `Unavailable` and `IsBootstrapping`, and
 //! some do after `Server`. A write that may have been applied therefore gets none of these codes.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use plan::Prepared;
 use ring::Unavailable;
 use schema::{ChangeError, RowKey, Table};
 use types::Consistency;
 use wire::{ErrorKind, ErrorReply, FailureReason, WriteType};
 
 use super::Front;
-use crate::coord::{BatchError, ReadError, RowError, WriteError};
+use crate::coord::{BatchError, ClusterView, ReadError, RowError, WriteError};
 use crate::register::ProposeFailure;
 use crate::serial::SerialError;
 
@@ -320,13 +322,25 @@ pub(super) fn of_read(error: &ReadError) -> ErrorReply {
 }
 
 impl Front {
-    /// Adds the nodes that are down to the message of an `Unavailable` error.
-    pub(super) fn name_down_nodes(&self, error: &mut ErrorReply) {
+    /// Adds the cause to the message of an `Unavailable` error: missing replicas, or down nodes.
+    pub(super) fn explain_unavailable(&self, error: &mut ErrorReply, statements: &[Arc<Prepared>]) {
+        let ErrorKind::Unavailable { consistency, .. } = error.kind else { return };
         let cluster = &self.parts.cluster;
-        let (Some(snapshot), alive) = (cluster.snapshot(), cluster.alive()) else { return };
+        let Some(snapshot) = cluster.snapshot() else { return };
+        let view = ClusterView { snapshot: &snapshot, alive: &cluster.alive(), me: cluster.me() };
+        let tables = statements.iter().flat_map(|it| it.table_epochs());
+        let tables = tables.filter_map(|(id, _)| snapshot.table_by_id(*id));
+        let keyspaces: BTreeSet<_> = tables.map(|table| &table.keyspace).collect();
         let members = snapshot.value.members.iter().map(|member| member.host);
-        let down = snapshot.node_names(members.filter(|host| !alive.contains(host)));
-        if !down.is_empty() {
+        let down = snapshot.node_names(members.filter(|host| !view.alive.contains(host)));
+        // Our drivers recognize the words "can never be met", and do not retry.
+        if let Some(name) = keyspaces.iter().find(|name| view.can_never_meet(name, consistency)) {
+            error.message = format!(
+                "{}; this level can never be met for keyspace {name} with the current members: use \
+                 a lower level, change the keyspace's replication, or add nodes",
+                error.message
+            );
+        } else if !down.is_empty() {
             error.message = format!("{}; down: {down}", error.message);
         }
     }

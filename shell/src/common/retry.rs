@@ -3,7 +3,7 @@
 use std::num::NonZeroU32;
 use std::time::Duration;
 
-use driver::{ExecuteError, ServerErrorKind};
+use driver::ExecuteError;
 
 /// The first delay. Each later one is twice as long.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -52,7 +52,7 @@ impl Retries {
 impl Attempts {
     /// Returns whether to retry after this error. If so, it sleeps first.
     pub async fn again(&mut self, error: &ExecuteError) -> bool {
-        if self.left == 0 || !is_transient(error) {
+        if self.left == 0 || !error.is_passing() {
             return false;
         }
         self.left -= 1;
@@ -62,25 +62,9 @@ impl Attempts {
     }
 }
 
-/// Whether the error is transient.
+/// Whether the error comes from the state of the cluster, and not from the request.
 pub fn is_transient(error: &ExecuteError) -> bool {
-    match error {
-        ExecuteError::Server(error) => matches!(
-            error.kind,
-            ServerErrorKind::Bootstrapping
-                | ServerErrorKind::Overloaded
-                | ServerErrorKind::Unavailable { .. }
-                | ServerErrorKind::ReadTimeout { .. }
-                | ServerErrorKind::WriteTimeout { .. }
-                | ServerErrorKind::ReadFailure { .. }
-                | ServerErrorKind::WriteFailure { .. }
-                | ServerErrorKind::Server
-        ),
-        ExecuteError::NotConnected { .. }
-        | ExecuteError::Lost { .. }
-        | ExecuteError::Silent { .. } => true,
-        _ => false,
-    }
+    error.is_passing() || matches!(error, ExecuteError::Server(it) if it.kind.is_passing())
 }
 
 #[cfg(test)]
