@@ -29,6 +29,15 @@ pub(crate) fn is_conditional(mut text: &str) -> bool {
     words.next().is_some_and(is_write) && words.any(|word| word.eq_ignore_ascii_case("IF"))
 }
 
+/// Whether the text is a CREATE, an ALTER or a DROP of anything but a role or an identity.
+pub(crate) fn changes_schema(mut text: &str) -> bool {
+    let mut next_is = |words: [&str; 3]| {
+        next_word(&mut text)
+            .is_some_and(|word| words.iter().any(|it| word.eq_ignore_ascii_case(it)))
+    };
+    next_is(["CREATE", "ALTER", "DROP"]) && !next_is(["ROLE", "USER", "IDENTITY"])
+}
+
 /// Whether the text is a SELECT, and certainly not of a system table, whose rows depend on the
 /// node. `keyspace` is the one in use.
 pub(crate) fn reads_user_table(mut text: &str, keyspace: Option<&str>) -> bool {

@@ -131,7 +131,7 @@ pub enum ExecuteError {
         /// What is wrong.
         why: String,
     },
-    /// The schema change was applied, but the wait for schema agreement failed.
+    /// The schema change was applied, but the session could not load the new schema.
     #[error("the schema change was applied, but not all nodes have it yet: {why}")]
     NotAgreed {
         /// The last error that the client saw.

@@ -2,6 +2,7 @@
 
 mod batch;
 mod builder;
+mod schema_change;
 mod send;
 
 use std::net::SocketAddr;

@@ -1,4 +1,4 @@
-//! The removal of a data center that is lost, by the steps of its how-to.
+//! A lost data center: what the other one still serves, and its removal by the steps of the how-to.
 
 use anyhow::{Result, ensure};
 use harness::cluster::settle;
@@ -6,6 +6,54 @@ use harness::commands::{run_on, succeed_on};
 use harness::{Cluster, Consistency, admin};
 
 const ROWS: usize = 20;
+
+const SCHEMA: [&str; 7] = [
+    "CREATE KEYSPACE IF NOT EXISTS app WITH replication = \
+     {'class': 'SimpleStrategy', 'replication_factor': 3}",
+    "CREATE TABLE IF NOT EXISTS app.t (k int PRIMARY KEY, v int) \
+     WITH conflict = 'merge' AND sloppy_quorum = true",
+    "CREATE TYPE IF NOT EXISTS app.point (x int)",
+    "CREATE INDEX IF NOT EXISTS ON app.t (v)",
+    "CREATE MATERIALIZED VIEW IF NOT EXISTS app.by_v AS SELECT * FROM app.t \
+     WHERE v IS NOT NULL AND k IS NOT NULL PRIMARY KEY (v, k)",
+    "ALTER TABLE app.t ADD IF NOT EXISTS v int",
+    "ALTER TYPE app.point ADD IF NOT EXISTS x int",
+];
+
+#[test]
+fn two_nodes_without_most_seeds_let_an_application_start_and_write() -> Result<()> {
+    let builder = Cluster::builder("two-nodes-left").nodes(5).seeds(3).set("cluster.nodes_min=5");
+    let builder = builder.set_on(2, "node.datacenter=south").set_on(4, "node.datacenter=south");
+    let mut cluster = builder.shipped_timeouts().set("timeouts.metadata=4s").start()?;
+    cluster.define(&SCHEMA)?;
+    let mut client = cluster.node(2).client()?;
+
+    // The peers' rows must not make a driver wait for a node that is down.
+    cluster.node(3).kill()?;
+    cluster.wait_alive()?;
+    client.run("CREATE TYPE app.later (x int)")?;
+    ensure!(client.warnings().concat().contains("no confirmation from"));
+    let versions = client.rows("SELECT schema_version FROM system.peers")?.shown()?;
+    assert_eq!(versions, [cluster.node(2).schema_version()?.to_string().as_str(); 4]);
+
+    cluster.node(0).kill()?;
+    cluster.node(1).kill()?;
+    // The first statement comes before the seeds are marked down.
+    for statement in SCHEMA {
+        client.run(statement)?;
+        ensure!(client.warnings().concat().contains("the seeds have not confirmed"), "{statement}");
+        cluster.wait_alive()?;
+    }
+    client.refusal("DROP TABLE IF EXISTS app.missing")?;
+    client.refusal("ALTER TABLE IF EXISTS app.missing ADD IF NOT EXISTS v int")?;
+    let refusal = client.refusal_at("SELECT * FROM app.t WHERE k = 0", Consistency::All)?;
+    ensure!(refusal.message.contains("alive; down: "), "{refusal:?}");
+    for k in 0..ROWS {
+        client.run_at(&format!("UPDATE app.t SET v = 1 WHERE k = {k}"), Consistency::Quorum)?;
+    }
+    assert_eq!(client.rows_at("SELECT v FROM app.t", Consistency::One)?.shown()?, ["1"; ROWS]);
+    cluster.finish()
+}
 
 #[test]
 fn a_lost_data_center_is_removed_once_its_loss_is_accepted() -> Result<()> {

@@ -379,6 +379,30 @@ impl MetadataChange {
         }
     }
 
+    /// Whether the change is a CREATE or an ADD with IF NOT EXISTS, and `current` has its objects.
+    pub fn adds_only_existing(&self, current: &ClusterMetadata) -> bool {
+        let is_conditional = match self {
+            Self::CreateKeyspace { if_not_exists, .. }
+            | Self::CreateTable { if_not_exists, .. }
+            | Self::CreateType { if_not_exists, .. }
+            | Self::CreateIndex { if_not_exists, .. }
+            | Self::View { change: ViewChange::Create { if_not_exists, .. }, .. }
+            | Self::AlterTable { alteration: Alteration::Add { if_not_exists, .. }, .. }
+            | Self::AlterType { alteration: TypeAlteration::Add { if_not_exists, .. }, .. } => {
+                *if_not_exists
+            }
+            _ => false,
+        };
+        // With IF EXISTS, the change would also do nothing if its table or type is missing.
+        let mut strict = self.clone();
+        if let Self::AlterTable { if_exists, .. } | Self::AlterType { if_exists, .. } = &mut strict
+        {
+            *if_exists = false;
+        }
+        is_conditional
+            && matches!(strict.apply(current, ChangeId::default()), Err(ChangeDeclined::Nothing))
+    }
+
     /// Whether the change can add to a definition.
     ///
     /// The match has no wildcard, so that a new change cannot skip the limits by accident.

@@ -28,8 +28,6 @@ const SIGN_INTERVAL: Duration = Duration::from_secs(3);
 const SIGN_LIMIT: Duration = Duration::from_secs(7);
 /// How often an interactive session polls for schema changes. A poll costs a few small reads.
 const LOOK_INTERVAL: Duration = Duration::from_secs(5);
-/// How long to wait for schema agreement.
-const AGREEMENT_LIMIT: Duration = Duration::from_secs(10);
 
 /// Configures and connects a [`Session`].
 ///
@@ -212,7 +210,8 @@ impl Builder {
             .host_filter(Arc::<Routes>::clone(&routes))
             .address_translator(Arc::<Routes>::clone(&routes))
             .fetch_schema_metadata(self.caches_tables)
-            .schema_agreement_timeout(AGREEMENT_LIMIT)
+            // `schema_change` waits instead.
+            .auto_await_schema_agreement(false)
             .default_execution_profile_handle(handle.clone());
         if self.stays {
             builder = builder.cluster_metadata_refresh_interval(LOOK_INTERVAL);

@@ -13,8 +13,8 @@ use scylla::statement::Consistency;
 use scylla::statement::prepared::PreparedStatement;
 use scylla::statement::unprepared::Statement;
 
-use super::{AttemptLog, Session};
-use crate::condition::{may_scan, reads_user_table};
+use super::{AttemptLog, Session, schema_change};
+use crate::condition::{changes_schema, may_scan, reads_user_table};
 use crate::stalls::{Preference, Route, StallDetector};
 use crate::values::Values;
 
@@ -67,14 +67,19 @@ impl Planned {
     }
 
     async fn send_once(&self, session: &Session, place: &PagingState) -> PageResult {
-        match self {
-            Self::Text(statement) => {
-                session.theirs.query_single_page(statement.clone(), (), place.clone()).await
+        let (theirs, place) = (&session.theirs, place.clone());
+        let (page, text) = match self {
+            Self::Text(it) => {
+                (theirs.query_single_page(it.clone(), (), place).await?, &*it.contents)
             }
-            Self::Prepared(statement, values) => {
-                session.theirs.execute_single_page(statement, values, place.clone()).await
+            Self::Prepared(it, values) => {
+                (theirs.execute_single_page(it, values, place).await?, it.get_statement())
             }
+        };
+        if changes_schema(text) {
+            Box::pin(schema_change::finish(theirs, &page.0)).await?;
         }
+        Ok(page)
     }
 
     async fn send_copy(

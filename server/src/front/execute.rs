@@ -11,7 +11,7 @@ use plan::{
 use schema::access::Proof;
 use schema::{MetadataChange, Pushdown, RowKey};
 use tokio::time::Instant;
-use wire::ErrorReply;
+use wire::{ErrorKind, ErrorReply};
 
 use super::nearest::read_nearest;
 use super::point_read::FirstRound;
@@ -128,6 +128,7 @@ impl Front {
     ) -> Result<Done, ErrorReply> {
         self.counters.schema_changes.increment();
         let deadline = self.parts.clock.now() + self.parts.config.timeouts.metadata;
+        let exists = plan.change.adds_only_existing(&self.snapshot()?.value);
         let replicates =
             matches!(plan.change, MetadataChange::AlterKeyspace { strategy: Some(_), .. });
         let sets_options =
@@ -138,7 +139,16 @@ impl Front {
         let mut of_log = Vec::new();
         let change =
             if logged.is_some() { MetadataChange::WithLog(Box::new(change)) } else { change };
-        let proposed = self.propose(change, None, context, deadline).await?;
+        let proposed = if exists {
+            self.propose_briefly(change, context, deadline).await?
+        } else {
+            Some(self.propose(change, None, context, deadline).await?)
+        };
+        let Some(proposed) = proposed else {
+            let warning = "the seeds have not confirmed that the object exists: this node has it, but \
+                           may have missed a DROP";
+            return Ok(Done { warnings: vec![warning.to_owned()], ..Outcome::Void.into() });
+        };
         if let Some((keyspace, name)) = &logged {
             of_log.extend(self.confirm_log(keyspace, name).await);
         }
@@ -148,13 +158,30 @@ impl Front {
                 let moves = replicates && snapshot.is_some_and(|it| !it.value.is_settled());
                 let warning = "partitions are moving: `starling status` shows the progress";
                 warnings.extend(of_log.into_iter().chain(moves.then(|| warning.to_owned())));
-                let timeout = self.parts.config.timeouts.metadata;
-                warnings.extend(self.parts.proposals.timeout_warning(timeout, deadline).await);
+                warnings.extend(self.parts.proposals.unconfirmed_warning().await);
                 Ok(Done { warnings, ..Outcome::Schema(event).into() })
             }
             // An option that has no effect changes nothing, and its warning says why.
             Proposed::Nothing if sets_options => Ok(Done { warnings, ..Outcome::Void.into() }),
             Proposed::Nothing => Ok(Done { warnings: of_log, ..Outcome::Void.into() }),
+        }
+    }
+
+    /// Proposes a change that the client can do without. Returns `None` if the seeds do not agree in
+    /// the time of a write, which is shorter than the timeouts of drivers.
+    async fn propose_briefly(
+        &self,
+        change: MetadataChange,
+        context: &RequestContext,
+        deadline: Instant,
+    ) -> Result<Option<Proposed>, ErrorReply> {
+        if !self.parts.cluster.has_live_majority() {
+            return Ok(None);
+        }
+        let deadline = deadline.min(self.parts.clock.now() + self.parts.config.timeouts.write);
+        match self.propose(change, None, context, deadline).await {
+            Err(ErrorReply { kind: ErrorKind::Server, .. }) => Ok(None),
+            proposed => proposed.map(Some),
         }
     }
 

@@ -153,6 +153,7 @@ fn a_cut_outlasts_a_restart_and_ends_with_heal() -> Result<()> {
         ("\\node heal", "nothing was cut"),
         ("\\node cut 3 1 3", "cut nodes 1, 3 off from node 2;"),
         ("INSERT INTO k.t (k) VALUES (1);", "(done"),
+        ("CREATE TYPE k.point (x int);", "no confirmation from"),
         ("\\node add", "run \\node heal"),
         ("\\node wipe 2", "run \\node heal"),
         ("\\node stop 1", &moved),

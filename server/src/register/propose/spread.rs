@@ -64,15 +64,6 @@ impl Proposals {
         })
     }
 
-    /// Like [`Self::unconfirmed_warning`], but only if the wait for the live members may have timed
-    /// out in a proposal with this `timeout` and `deadline`.
-    pub async fn timeout_warning(&self, timeout: Duration, deadline: Instant) -> Option<String> {
-        if self.clock.now() + timeout.saturating_sub(SETTLE_MAX) < deadline {
-            return None;
-        }
-        self.unconfirmed_warning().await
-    }
-
     /// Waits until every member has the metadata epoch `epoch`.
     ///
     /// # Errors
