@@ -1,6 +1,6 @@
 //! A lost data center: what the other one still serves, and its removal by the steps of the how-to.
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use harness::cluster::settle;
 use harness::commands::{run_on, succeed_on};
 use harness::{Cluster, Consistency, admin};
@@ -52,6 +52,33 @@ fn two_nodes_without_most_seeds_let_an_application_start_and_write() -> Result<(
         client.run_at(&format!("UPDATE app.t SET v = 1 WHERE k = {k}"), Consistency::Quorum)?;
     }
     assert_eq!(client.rows_at("SELECT v FROM app.t", Consistency::One)?.shown()?, ["1"; ROWS]);
+    cluster.finish()
+}
+
+#[test]
+fn a_delete_beside_a_stand_in_finds_the_row_of_a_remote_replica() -> Result<()> {
+    let builder = Cluster::builder("remote-replica").nodes(4).set("cluster.nodes_min=4");
+    let builder = builder.set_on(2, "node.datacenter=south").set_on(3, "node.datacenter=south");
+    let mut cluster = builder.keeping_replicas_stale().start()?;
+    cluster.define(&SCHEMA[..2])?;
+    let fits = |k: &i32| cluster.replicas_of(&k.to_be_bytes()).is_ok_and(|it| !it.contains(&1));
+    let k = (0..100).find(fits).context("node 1 has every row")?;
+    cluster.node(0).kill()?;
+    cluster.node(1).kill()?;
+    cluster.wait_alive()?;
+    let insert = format!("INSERT INTO app.t (k, v) VALUES ({k}, 1)");
+    cluster.node(3).client()?.run_at(&insert, Consistency::Quorum)?;
+    cluster.node(3).kill()?;
+    cluster.node(0).start()?;
+    cluster.node(1).start()?;
+    cluster.wait_ready()?;
+    cluster.wait_alive()?;
+
+    // Node 1 stands in for node 3, and only node 2 has the row.
+    let mut client = cluster.node(0).client()?;
+    client.run_at(&format!("DELETE FROM app.t WHERE k = {k}"), Consistency::Quorum)?;
+    let select = format!("SELECT v FROM app.t WHERE k = {k}");
+    assert_eq!(client.rows_at(&select, Consistency::Quorum)?.count(), 0);
     cluster.finish()
 }
 

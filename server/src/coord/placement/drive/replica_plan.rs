@@ -133,6 +133,14 @@ impl ReplicaPlan {
         StandInNames::of(ack_count, &self.targets.stand_ins, &self.snapshot)
     }
 
+    /// Whether the read before a write goes on without slow replicas, because there are stand-ins.
+    /// Remote ones do not weaken that read while the live replicas meet the level.
+    pub(in crate::coord) fn relies_on_stand_ins(&self) -> bool {
+        let lacks_replicas =
+            || self.tally().check_alive(|host| self.alive.contains(&host)).is_err();
+        self.targets.stand_ins.iter().any(|it| !it.is_remote || lacks_replicas())
+    }
+
     /// Returns the stand-ins for the down replicas.
     pub(in crate::coord) fn stand_ins(&self) -> Hosts {
         self.targets.stand_ins.iter().map(|stand_in| stand_in.host).collect()

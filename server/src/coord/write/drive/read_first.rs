@@ -164,8 +164,7 @@ impl Coordinator {
         plant!(self.faults, ReplaceUnconfirmed, return Ok(found));
         self.note(|| "Another client has just written these cells: reading again".to_owned());
         self.counters.contested_rows.increment();
-        let is_strict =
-            is_quorum(read.level) && self.plan_read(&read)?.targets.stand_ins.is_empty();
+        let is_strict = is_quorum(read.level) && !self.plan_read(&read)?.relies_on_stand_ins();
         // A write that continues after a failed read needs time for that.
         let until = if is_strict { deadline } else { self.halfway_to(deadline) };
         if !is_quorum(read.level) {
@@ -227,10 +226,12 @@ impl Coordinator {
         let is_stamped_here = leaves_local_row && plan.is_stamping_replica(self.cluster.me());
         let round = Round { coordinator: self, plan: &plan, reads, is_stamped_here, deadline };
         let (mut found, known) = round.read_local()?;
-        if asks_quorum && plan.targets.stand_ins.is_empty() {
+        if asks_quorum && !plan.relies_on_stand_ins() {
             round.ask_quorum(&known, &mut found).await?;
+        } else if asks_quorum && !reads[0].level.is_local() {
+            round.ask_live_copies(&plan.alive, &known, &mut found).await?;
         } else {
-            round.ask_live_copies(&known, &mut found).await?;
+            round.ask_live_copies(&self.near_replicas(&plan), &known, &mut found).await?;
         }
         Ok(found)
     }
@@ -325,9 +326,10 @@ impl Round<'_> {
         }
     }
 
-    /// Merges the rows of the nearby replicas and of the stand-ins that respond in time.
+    /// Merges the rows of those of `replicas` and of the stand-ins that respond in time.
     async fn ask_live_copies(
         &self,
+        replicas: &[HostId],
         known: &Bytes,
         found: &mut [FirstRead],
     ) -> Result<(), ReadError> {
@@ -340,7 +342,7 @@ impl Round<'_> {
         let mut failed = 0;
         let is_sick = |host: &HostId| coordinator.cluster.has_sick_disk(*host);
         let mut awaited = Hosts::new();
-        for host in coordinator.near_replicas(plan).iter().chain(&stand_ins) {
+        for host in replicas.iter().chain(&stand_ins) {
             if !is_stamped_here || *host != me {
                 asked.push(self.ask(*host, known, stand_ins.contains(host)));
                 awaited.push(*host);
