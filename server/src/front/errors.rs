@@ -324,13 +324,17 @@ pub(super) fn of_read(error: &ReadError) -> ErrorReply {
 impl Front {
     /// Adds the cause to the message of an `Unavailable` error: missing replicas, or down nodes.
     pub(super) fn explain_unavailable(&self, error: &mut ErrorReply, statements: &[Arc<Prepared>]) {
-        let ErrorKind::Unavailable { consistency, .. } = error.kind else { return };
+        let ErrorKind::Unavailable { consistency, required, alive } = error.kind else { return };
         let cluster = &self.parts.cluster;
         let Some(snapshot) = cluster.snapshot() else { return };
         let view = ClusterView { snapshot: &snapshot, alive: &cluster.alive(), me: cluster.me() };
         let tables = statements.iter().flat_map(|it| it.table_epochs());
         let tables = tables.filter_map(|(id, _)| snapshot.table_by_id(*id));
-        let keyspaces: BTreeSet<_> = tables.map(|table| &table.keyspace).collect();
+        let mut keyspaces: BTreeSet<_> = tables.map(|table| &table.keyspace).collect();
+        // The batch log and the change stream report levels that do not count a row's replicas.
+        if error.message != unavailable(consistency, required, alive).message {
+            keyspaces.clear();
+        }
         let members = snapshot.value.members.iter().map(|member| member.host);
         let down = snapshot.node_names(members.filter(|host| !view.alive.contains(host)));
         // Our drivers recognize the words "can never be met", and do not retry.
