@@ -10,6 +10,8 @@ pub const DAMAGE: &[&str] = &[
     "salvag",
     "cannot be opened",
     "cannot be read",
+    // Any job may be writing when a compaction finds the damage.
+    "no longer accepts writes",
     "rocksdb",
     "took a new store id",
     LOST_WRITES,
