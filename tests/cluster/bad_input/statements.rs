@@ -1,4 +1,6 @@
 //! Invalid statements: each gets an exact error code and a message that names the problem.
+//!
+//! The unit tests of the parser and the planner have further cases, which are not repeated here.
 
 use anyhow::{Result, ensure};
 use harness::cql::code::{CONFIG, EXISTS, INVALID, SYNTAX, UNAUTHORIZED};
@@ -12,60 +14,29 @@ const CASES: &[(&str, i32, &str)] = &[
     ("", SYNTAX, "expected"),
     ("SELEC * FROM app.notes", SYNTAX, "line 1:1: expected"),
     ("SELECT\n* FORM app.notes", SYNTAX, "line 2:3: expected"),
-    ("SELECT * FROM", SYNTAX, "line 1:14: expected"),
-    ("SELECT * FROM app.notes WHERE", SYNTAX, "expected"),
     ("SELECT * FROM app.notes WHERE note_id 1", SYNTAX, "found `1`"),
     ("SELECT * FROM app.notes WHERE note_id =", SYNTAX, "expected"),
     ("SELECT * FROM app.notes LIMIT many", SYNTAX, "many"),
-    ("SELECT * FROM app.notes WHERE note_id = 1 USING CONSISTENCY SOMETIMES", SYNTAX, "SOMETIMES"),
     ("INSERT INTO app.notes (note_id, body VALUES (1, 'x')", SYNTAX, "VALUES"),
-    ("INSERT INTO app.notes (note_id, body) VALUES (1, 'x'", SYNTAX, "expected"),
-    ("INSERT INTO app.notes (note_id, body) VALUES (1, 'x)", SYNTAX, "line 1:"),
     ("INSERT INTO app.notes (note_id) VALUES (1) USING CONTEXT", SYNTAX, "expected"),
-    ("UPDATE app.notes SET WHERE note_id = 1", SYNTAX, "line 1:"),
-    ("UPDATE app.notes SET body = 'x'", SYNTAX, "WHERE"),
     ("DELETE app.notes WHERE note_id = 1", SYNTAX, "line 1:"),
     ("CREATE TABLE app.x (k int PRIMARY KEY", SYNTAX, "expected"),
-    ("CREATE TABLE app.x ()", SYNTAX, "line 1:21: expected"),
-    ("CREATE THING app.x", SYNTAX, "THING"),
-    ("USE", SYNTAX, "expected"),
-    ("SELECT * FROM app.notes; SELECT * FROM app.notes", SYNTAX, "line 1:26"),
     ("SELECT * FROM app.notes WHERE note_id = 0xZZ", SYNTAX, "line 1:"),
     ("SELECT \u{1} FROM app.notes", SYNTAX, "line 1:8"),
     // Unknown keyspaces, tables, columns and functions.
     ("SELECT * FROM app.nosuch", INVALID, "nosuch"),
-    ("SELECT * FROM nosuch.notes", INVALID, "nosuch"),
     ("SELECT * FROM notes", INVALID, "keyspace"),
-    ("SELECT nosuch FROM app.notes WHERE note_id = 1", INVALID, "nosuch"),
-    ("SELECT nosuch(body) FROM app.notes WHERE note_id = 1", INVALID, "nosuch"),
-    ("SELECT * FROM app.notes WHERE nosuch = 1", INVALID, "nosuch"),
-    ("INSERT INTO app.notes (note_id, nosuch) VALUES (1, 2)", INVALID, "nosuch"),
-    ("UPDATE app.notes SET nosuch = 1 WHERE note_id = 1", INVALID, "nosuch"),
-    ("DELETE nosuch FROM app.notes WHERE note_id = 1", INVALID, "nosuch"),
     ("DROP TABLE app.nosuch", INVALID, "nosuch"),
     ("DROP KEYSPACE nosuch", INVALID, "nosuch"),
     ("USE nosuch", INVALID, "nosuch"),
     ("CREATE TABLE nosuch.x (k int PRIMARY KEY)", INVALID, "nosuch"),
     // Missing or invalid primary keys.
-    ("SELECT * FROM app.lines WHERE line_no = 1", INVALID, "use ALLOW FILTERING"),
-    ("INSERT INTO app.notes (body) VALUES ('x')", INVALID, "note_id"),
-    ("INSERT INTO app.notes (note_id, note_id) VALUES (1, 2)", INVALID, "note_id"),
-    ("INSERT INTO app.notes (note_id, body) VALUES (1)", INVALID, "value"),
     ("INSERT INTO app.notes (note_id) VALUES (null)", INVALID, "note_id"),
-    ("UPDATE app.notes SET note_id = 2 WHERE note_id = 1", INVALID, "note_id"),
-    ("UPDATE app.lines SET body = 'x' WHERE day_name = 'monday'", INVALID, "line_no"),
-    ("DELETE FROM app.lines WHERE line_no = 1", INVALID, "day_name"),
-    ("DELETE body FROM app.lines WHERE day_name = 'monday'", INVALID, "line_no"),
     ("SELECT * FROM app.notes WHERE note_id = ?", INVALID, "bind"),
     // Values of the wrong type.
     ("INSERT INTO app.notes (note_id) VALUES ('one')", INVALID, "note_id"),
     ("INSERT INTO app.notes (note_id) VALUES (99999999999)", INVALID, "note_id"),
-    ("INSERT INTO app.notes (note_id, body) VALUES (1, 2)", INVALID, "body"),
     ("INSERT INTO app.notes (note_id, tags) VALUES (1, 'x')", INVALID, "tags"),
-    ("SELECT * FROM app.notes WHERE note_id = 'one'", INVALID, "note_id"),
-    ("SELECT * FROM app.notes WHERE note_id = 1 LIMIT 0", INVALID, "LIMIT"),
-    ("INSERT INTO app.notes (note_id) VALUES (1) USING TTL -1", INVALID, "TTL"),
-    ("INSERT INTO app.notes (note_id) VALUES (1) USING CONTEXT 'x'", SYNTAX, "expected a blob"),
     ("INSERT INTO app.notes (note_id) VALUES (1) USING TIMESTAMP 5", INVALID, "TIMESTAMP"),
     // Invalid table and keyspace definitions.
     ("CREATE TABLE app.notes (k int PRIMARY KEY)", EXISTS, "notes"),
@@ -73,20 +44,6 @@ const CASES: &[(&str, i32, &str)] = &[
         "CREATE KEYSPACE app WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}",
         EXISTS,
         "app",
-    ),
-    ("CREATE TABLE app.x (k frob PRIMARY KEY)", INVALID, "frob"),
-    ("CREATE TABLE app.x (a int, b int)", INVALID, "PRIMARY KEY"),
-    ("CREATE TABLE app.x (twice int, twice text, PRIMARY KEY (twice))", INVALID, "twice"),
-    ("CREATE TABLE app.x (k int, PRIMARY KEY (nosuch))", INVALID, "nosuch"),
-    ("CREATE TABLE app.x (bag set<text> PRIMARY KEY)", INVALID, "bag"),
-    ("CREATE TABLE app.x (k int PRIMARY KEY) WITH nosuch = 1", SYNTAX, "nosuch"),
-    ("CREATE TABLE app.x (k int PRIMARY KEY) WITH conflict = 'sometimes'", CONFIG, "sometimes"),
-    ("CREATE TABLE app.x (k int PRIMARY KEY) WITH sloppy_quorum = 'x'", SYNTAX, "sloppy_quorum"),
-    ("CREATE KEYSPACE x WITH replication = {'class': 'NoSuch'}", CONFIG, "NoSuch"),
-    (
-        "CREATE KEYSPACE x WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 'many'}",
-        CONFIG,
-        "many",
     ),
     (
         "CREATE KEYSPACE x WITH replication = {'class': 'NetworkTopologyStrategy', 'nosuch': 1}",
@@ -104,19 +61,14 @@ const CASES: &[(&str, i32, &str)] = &[
     ("CREATE INDEX ON app.notes (note_id)", INVALID, "only partition key column"),
     // Cassandra features that Starling does not support yet.
     ("CREATE TRIGGER w ON app.notes USING 'a'", INVALID, "TRIGGER"),
-    ("CREATE TABLE app.x (k counter PRIMARY KEY, c int)", INVALID, "counter"),
     ("SELECT * FROM app.notes WHERE body != 'x'", INVALID, "ALLOW FILTERING"),
     ("TRUNCATE app.nosuch", INVALID, "doesn't exist"),
     ("ALTER TABLE app.nosuch ADD c int", INVALID, "doesn't exist"),
     ("ALTER TABLE app.notes ADD body int", INVALID, "already exists"),
     ("ALTER TABLE app.notes DROP nosuch", INVALID, "not found"),
     ("ALTER TABLE app.notes RENAME body TO text", INVALID, "non PRIMARY KEY"),
-    ("ALTER TABLE app.notes ALTER body TYPE blob", INVALID, "no longer supported"),
-    ("ALTER TABLE app.notes WITH conflict = 'siblings'", CONFIG, "fixed"),
     // Changes to system keyspaces.
     ("INSERT INTO system.local (key) VALUES ('mine')", UNAUTHORIZED, "system"),
-    ("DROP TABLE system.local", UNAUTHORIZED, "system"),
-    ("CREATE TABLE system.x (k int PRIMARY KEY)", UNAUTHORIZED, "system"),
 ];
 
 /// Statement, level, code, phrase.

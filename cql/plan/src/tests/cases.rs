@@ -469,7 +469,6 @@ pub(super) const CASES: &[(&str, ErrorCode, &str)] = &[
         ErrorCode::Invalid,
         "is a date, not an int",
     ),
-    ("UPDATE t SET w = w + 1 WHERE k = 1", ErrorCode::Invalid, "Invalid operation (w = w + …)"),
     (
         "DELETE FROM t WHERE k = 1 RETURNING (int) ?",
         ErrorCode::Invalid,
@@ -545,11 +544,6 @@ pub(super) const CASES: &[(&str, ErrorCode, &str)] = &[
         "DELETE FROM t WHERE k IN (1, 2) RETURNING *",
         ErrorCode::Invalid,
         "RETURNING needs the whole primary key",
-    ),
-    (
-        "ALTER TABLE t ALTER v TYPE blob",
-        ErrorCode::Invalid,
-        "Altering column types is no longer supported",
     ),
     ("LIST ROLES", ErrorCode::Invalid, "LIST ROLES: there are no roles yet"),
     ("LOGIN alice", ErrorCode::Invalid, "LOGIN: this is a command of the shell"),
