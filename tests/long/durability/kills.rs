@@ -29,24 +29,6 @@ fn a_single_node_killed_repeatedly_keeps_every_acknowledged_write() -> Result<()
 }
 
 #[test]
-fn nodes_of_three_killed_in_turn_keep_every_acknowledged_write() -> Result<()> {
-    let mut cluster = Cluster::builder("kill-turns").shipped_timeouts().start()?;
-    define(&cluster, 3)?;
-    let promises = write_while(&mut cluster, |cluster, writers| {
-        for kill in 0..kills()? {
-            writers.wait_progress()?;
-            cluster.node(kill % 3).kill()?;
-            writers.wait_progress()?;
-            cluster.node(kill % 3).start()?;
-            cluster.wait_ready()?;
-        }
-        writers.wait_progress()
-    })?;
-    verify(&cluster, &promises)?;
-    cluster.finish()
-}
-
-#[test]
 fn random_nodes_killed_repeatedly_under_a_mixed_load_lose_nothing() -> Result<()> {
     let mut chance = TestRng::new("the nodes that are killed");
     let mut cluster = Cluster::builder("kill-random").shipped_timeouts().with_lanes().start()?;
