@@ -69,7 +69,7 @@ impl Oracle {
     }
 }
 
-struct Epochs(u64);
+pub(crate) struct Epochs(pub(crate) u64);
 
 impl EpochSource for Epochs {
     fn next_epoch(&mut self) -> u64 {

@@ -2,18 +2,10 @@
 
 use ring::StoreId;
 
+use super::histories::Epochs;
 use super::network::{CALM, Loss, PLACES, Place, Setting, Verdict, first_failure, run};
-use super::rules::{CAUGHT, Rule};
-use super::version::{Change, EpochSource, Minter, SafeRule, Siblings, Write, apply, stamp};
-
-struct Epochs(u64);
-
-impl EpochSource for Epochs {
-    fn next_epoch(&mut self) -> u64 {
-        self.0 += 1;
-        self.0
-    }
-}
+use super::rules::{CAUGHT, Rule, assert_unsafe_rules_are_caught};
+use super::version::{Change, Minter, SafeRule, Siblings, Write, apply, stamp};
 
 /// A row in memory.
 struct Bare {
@@ -128,37 +120,8 @@ fn the_safe_rule_loses_and_resurrects_nothing_when_tombstones_are_purged() {
 }
 
 #[test]
-fn every_other_rule_loses_writes_where_a_row_is_lost() {
-    let setting = Setting { loss: Loss::Row, ..CALM };
-    for caught in &CAUGHT {
-        assert_ne!(verdict(caught.where_a_row_is_lost, caught.rule, setting).lost, 0);
-        let safe = verdict(caught.where_a_row_is_lost, &SafeRule, setting);
-        assert_eq!(safe, Verdict::default());
-    }
-}
-
-#[test]
-fn every_other_rule_loses_writes_where_stand_ins_keep_their_ids() {
-    // There is no fault here: a stand-in correctly drops its row after hinted handoff.
-    let setting = Setting { keeps_ids: true, ..CALM };
-    for caught in &CAUGHT {
-        assert_ne!(verdict(caught.where_ids_are_kept, caught.rule, setting).lost, 0);
-        let safe = verdict(caught.where_ids_are_kept, &SafeRule, setting);
-        assert_eq!(safe, Verdict::default());
-    }
-}
-
-#[test]
-fn every_other_rule_loses_and_overlooks_writes_where_rows_are_removed() {
-    let setting = Setting { loss: Loss::Row, removes: true, ..CALM };
-    for caught in &CAUGHT {
-        assert_ne!(verdict(caught.where_rows_are_removed, caught.rule, setting).lost, 0);
-        let overlooking = verdict(caught.where_writes_are_overlooked, caught.rule, setting);
-        assert_ne!(overlooking.overlooked, 0);
-        for seed in [caught.where_rows_are_removed, caught.where_writes_are_overlooked] {
-            assert_eq!(verdict(seed, &SafeRule, setting), Verdict::default());
-        }
-    }
+fn every_other_rule_loses_or_overlooks_writes() {
+    assert_unsafe_rules_are_caught(verdict);
 }
 
 #[test]

@@ -3,8 +3,9 @@
 //! They validate the simulation. If it did not catch these rules, a pass for the safe rule would
 //! prove nothing.
 
+use super::network::{CALM, Loss, Setting, Verdict};
 use super::version::{
-    Actor, ActorRule, CounterOverflow, Dot, EpochSource, MintContext, VersionVector,
+    Actor, ActorRule, CounterOverflow, Dot, EpochSource, MintContext, SafeRule, VersionVector,
 };
 
 /// An actor rule that any node can use.
@@ -55,6 +56,24 @@ pub(crate) static CAUGHT: [Caught; 4] = [
         where_writes_are_overlooked: 514,
     },
 ];
+
+/// Checks that each unsafe rule fails at its seeds, and that the safe rule passes at them.
+pub(crate) fn assert_unsafe_rules_are_caught(verdict: impl Fn(u64, Rule, Setting) -> Verdict) {
+    let row_loss = Setting { loss: Loss::Row, ..CALM };
+    // There is no fault here: a stand-in correctly drops its row after hinted handoff.
+    let kept_ids = Setting { keeps_ids: true, ..CALM };
+    let removals = Setting { removes: true, ..row_loss };
+    for caught in &CAUGHT {
+        let run = |seed, setting| {
+            assert_eq!(verdict(seed, &SafeRule, setting), Verdict::default(), "seed {seed}");
+            verdict(seed, caught.rule, setting)
+        };
+        assert_ne!(run(caught.where_a_row_is_lost, row_loss).lost, 0);
+        assert_ne!(run(caught.where_ids_are_kept, kept_ids).lost, 0);
+        assert_ne!(run(caught.where_rows_are_removed, removals).lost, 0);
+        assert_ne!(run(caught.where_writes_are_overlooked, removals).overlooked, 0);
+    }
+}
 
 /// One permanent actor per store, with a counter per row.
 struct CounterPerRow;
