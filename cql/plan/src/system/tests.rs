@@ -97,6 +97,8 @@ const LITERAL: &[&str] = &[
 fn driver_metadata_queries_succeed() {
     let fixture = Fixture::new();
     for text in LITERAL {
+        let statement = sql::parse(text).unwrap();
+        assert_eq!(sql::parse(&statement.to_string()), Ok(statement), "{text}");
         ask(&fixture, text).unwrap_or_else(|error| panic!("{text}: {error}"));
     }
     for text in [
