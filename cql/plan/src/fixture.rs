@@ -473,3 +473,16 @@ pub(super) fn one_write(plan: Result<Plan, PlanError>) -> OneWrite {
 pub(super) fn small() -> impl Strategy<Value = u32> {
     prop_oneof![1..4_u32, 1..30_u32]
 }
+
+/// Checks that each statement gets its error code, and a message with its fragment.
+pub(super) fn assert_refused(cases: &[(&str, wire::ErrorCode, &str)]) {
+    let fixture = Fixture::new();
+    let mut wrong = Vec::new();
+    for (text, code, phrase) in cases {
+        match fixture.plan(text).map_err(wire::ErrorReply::from) {
+            Err(reply) if reply.kind.code() == *code && reply.message.contains(phrase) => {}
+            other => wrong.push(format!("{text}\n  wanted {code:?} {phrase:?}\n  {other:?}")),
+        }
+    }
+    assert!(wrong.is_empty(), "{} wrong:\n{}", wrong.len(), wrong.join("\n"));
+}

@@ -9,7 +9,7 @@ use schema::{
 use types::{CqlType, Order};
 use wire::{ErrorCode, Schema, SchemaChange};
 
-use crate::fixture::Fixture;
+use crate::fixture::{Fixture, assert_refused};
 use crate::{Plan, PlanError, SchemaPlan};
 
 fn change(fixture: &Fixture, text: &str) -> SchemaPlan {
@@ -363,15 +363,7 @@ const CASES: &[(&str, ErrorCode, &str)] = &[
 
 #[test]
 fn each_error_has_its_code_and_message() {
-    let fixture = Fixture::new();
-    let mut wrong = Vec::new();
-    for (text, code, phrase) in CASES {
-        match fixture.plan(text).map_err(wire::ErrorReply::from) {
-            Err(reply) if reply.kind.code() == *code && reply.message.contains(phrase) => {}
-            other => wrong.push(format!("{text}\n  wanted {code:?} {phrase:?}\n  {other:?}")),
-        }
-    }
-    assert!(wrong.is_empty(), "{} wrong:\n{}", wrong.len(), wrong.join("\n"));
+    assert_refused(CASES);
 }
 
 #[test]

@@ -1,12 +1,10 @@
 //! Tests paged GROUP BY against a model without key encoding, rounds or paging states.
 
-use std::num::NonZeroU32;
-
 use proptest::prelude::*;
 
 use super::walks::{Row, Stored, Which, line, model, which};
 use crate::fixture::{hex, shown, small};
-use crate::{BindContext, Page, Plan, PlanError, ReadPartitionPlan, SealError};
+use crate::{BindContext, PlanError, SealError};
 
 /// The prefix of the key `(p, c, d)` to group by.
 #[derive(Debug, Clone, Copy)]
@@ -103,52 +101,6 @@ fn query() -> impl Strategy<Value = Query> {
     })
 }
 
-/// Reads one page. If `pauses` is set, the deadline expires after each round.
-fn page(
-    stored: &Stored,
-    text: &str,
-    size: u32,
-    state: Option<&[u8]>,
-    (round_max, pauses): (usize, bool),
-) -> Page {
-    let page_size = NonZeroU32::new(size);
-    let request = BindContext { page_size, paging_state: state, ..stored.fixture.request() };
-    let plan = stored.fixture.plan_of(text, &[], &request);
-    let Ok(Plan::ReadPartition(plan)) = plan else { panic!("{text}: {plan:?}") };
-    let ReadPartitionPlan { order, mut page, .. } = *plan;
-    let mut rounds = 0;
-    while let Some(round) = page.next_round() {
-        let (rows, resume_after) =
-            stored.answer(&round.range, order, round_max.min(round.rows_max as usize));
-        page.on_rows(rows, resume_after).unwrap();
-        rounds += 1;
-        assert!(rounds < 2_000, "too many rounds");
-        if pauses {
-            page.on_late();
-        }
-    }
-    page.finish()
-}
-
-pub(super) fn pages(
-    stored: &Stored,
-    text: &str,
-    size: u32,
-    how: (usize, bool),
-) -> Vec<Vec<String>> {
-    let mut pages = Vec::new();
-    let mut state: Option<Vec<u8>> = None;
-    loop {
-        let page = page(stored, text, size, state.as_deref(), how);
-        pages.push(shown(page.columns(), |out| page.write(out).unwrap()).texts());
-        assert!(pages.len() < 2_000, "too many pages");
-        state = page.paging_state().map(<[u8]>::to_vec);
-        if state.is_none() {
-            return pages;
-        }
-    }
-}
-
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(400))]
 
@@ -158,7 +110,7 @@ proptest! {
     ) {
         let stored = Stored::new(&model);
         let text = query.text();
-        let pages = pages(&stored, &text, size, (round_max, pauses));
+        let (pages, _) = stored.pages_with(&text, size, (round_max, pauses));
         prop_assert_eq!(pages.concat(), query.answer(&query.which.rows(&model)), "{}", text);
         prop_assert!(pages.iter().all(|page| page.len() <= size as usize), "{}: {:?}", text, pages);
     }
@@ -168,7 +120,7 @@ proptest! {
 fn an_unpaged_request_returns_all_groups() {
     let stored = Stored::new(&(0..100).map(|n| line(n / 10, n)).collect());
     let text = "SELECT p, count(*) FROM lines GROUP BY p";
-    let page = page(&stored, text, 0, None, (7, true));
+    let (page, _) = stored.page_with(text, 0, None, (7, true));
     assert_eq!(page.paging_state(), None);
     let texts = shown(page.columns(), |out| page.write(out).unwrap()).texts();
     assert_eq!(texts.len(), 10);
@@ -188,7 +140,7 @@ fn columns_that_have_one_value_may_be_left_out() {
             &["1 | 2", "0 | 2"],
         ),
     ] {
-        assert_eq!(pages(&stored, text, 100, (100, false)).concat(), wanted, "{text}");
+        assert_eq!(stored.pages_with(text, 100, (100, false)).0.concat(), wanted, "{text}");
     }
 }
 
@@ -226,10 +178,10 @@ fn errors_use_cassandras_messages() {
 fn an_open_group_travels_in_the_paging_state() {
     let stored = Stored::new(&(0..3).map(|c| line(1, c)).collect());
     let text = "SELECT count(*), max(c), sum(c), v FROM lines WHERE p = 1 GROUP BY p";
-    let first = page(&stored, text, 10, None, (2, true));
+    let (first, _) = stored.page_with(text, 10, None, (2, true));
     let state = first.paging_state().unwrap();
     assert_eq!(hex(state), GOLDEN_STATE);
-    let rest = page(&stored, text, 10, Some(state), (10, false));
+    let (rest, _) = stored.page_with(text, 10, Some(state), (10, false));
     assert_eq!(
         shown(rest.columns(), |out| rest.write(out).unwrap()).texts(),
         ["3 | 2 | 3 | 1.2.a.0"]

@@ -4,21 +4,12 @@ use repair::version::VersionVector;
 use types::Consistency;
 
 use super::cases::CASES;
-use crate::fixture::{Fixture, Sent, one_write};
+use crate::fixture::{Fixture, Sent, assert_refused, one_write};
 use crate::{BindContext, PlanError};
 
 #[test]
 fn each_error_has_its_code_and_message() {
-    let fixture = Fixture::new();
-    let mut wrong = Vec::new();
-    for (text, code, phrase) in CASES {
-        let refusal = fixture.plan(text).map_err(wire::ErrorReply::from);
-        match refusal {
-            Err(reply) if reply.kind.code() == *code && reply.message.contains(phrase) => {}
-            other => wrong.push(format!("{text}\n  wanted {code:?} {phrase:?}\n  {other:?}")),
-        }
-    }
-    assert!(wrong.is_empty(), "{} wrong:\n{}", wrong.len(), wrong.join("\n"));
+    assert_refused(CASES);
 }
 
 #[test]

@@ -88,8 +88,15 @@ impl Stored {
         (rows, resume_after)
     }
 
-    /// Returns one page and the number of rows read for it.
-    fn page(&self, text: &str, size: u32, state: Option<&[u8]>, round_max: usize) -> (Page, usize) {
+    /// Returns one page and the number of rows read for it. If `pauses` is set, the deadline
+    /// expires after each round.
+    pub(super) fn page_with(
+        &self,
+        text: &str,
+        size: u32,
+        state: Option<&[u8]>,
+        (round_max, pauses): (usize, bool),
+    ) -> (Page, usize) {
         let page_size = NonZeroU32::new(size);
         let request = BindContext { page_size, paging_state: state, ..self.fixture.request() };
         let plan = self.fixture.plan_of(text, &[], &request);
@@ -108,6 +115,9 @@ impl Stored {
             page.on_rows(rows, resume_after).unwrap();
             rounds += 1;
             assert!(rounds < 2_000, "too many rounds");
+            if pauses {
+                page.on_late();
+            }
         }
         (page.finish(), read)
     }
@@ -119,10 +129,20 @@ impl Stored {
         size: u32,
         round_max: usize,
     ) -> (Vec<Vec<String>>, usize) {
+        self.pages_with(text, size, (round_max, false))
+    }
+
+    /// Like [`Self::pages`], with the last argument of [`Self::page_with`].
+    pub(super) fn pages_with(
+        &self,
+        text: &str,
+        size: u32,
+        how: (usize, bool),
+    ) -> (Vec<Vec<String>>, usize) {
         let (mut pages, mut read) = (Vec::new(), 0);
         let mut state: Option<Vec<u8>> = None;
         loop {
-            let (page, rows) = self.page(text, size, state.as_deref(), round_max);
+            let (page, rows) = self.page_with(text, size, state.as_deref(), how);
             read += rows;
             pages.push(shown(page.columns(), |out| page.write(out).unwrap()).texts());
             assert!(pages.len() < 2_000, "too many pages");
@@ -186,7 +206,7 @@ impl Which {
     }
 }
 
-fn token(p: i32) -> Token {
+pub(super) fn token(p: i32) -> Token {
     Token::of_key(&p.to_be_bytes())
 }
 
@@ -344,7 +364,7 @@ fn a_paging_state_is_tied_to_its_values_and_survives_a_truncate() {
     let line = |n: i32| Row { p: n % 4, c: n, d: "a".to_owned(), versions: 1 };
     let mut stored = Stored::new(&(0..40).map(line).collect());
     let state_of = |stored: &Stored, text: &str| {
-        stored.page(text, 3, None, usize::MAX).0.paging_state().unwrap().to_vec()
+        stored.page_with(text, 3, None, (usize::MAX, false)).0.paging_state().unwrap().to_vec()
     };
     let refuses = |stored: &Stored, text: &str, state: &[u8]| {
         let request = BindContext { paging_state: Some(state), ..stored.fixture.request() };
@@ -364,6 +384,6 @@ fn a_paging_state_is_tied_to_its_values_and_survives_a_truncate() {
         std::sync::Arc::make_mut(tables.get_mut("lines").unwrap()).epoch += 1;
     };
     table(&mut stored);
-    let (page, read) = stored.page(behind, 3, Some(&state), usize::MAX);
+    let (page, read) = stored.page_with(behind, 3, Some(&state), (usize::MAX, false));
     assert_eq!((read, page.paging_state()), (0, None), "the truncated rows are gone");
 }

@@ -5,11 +5,9 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use proptest::prelude::*;
 use repair::version::{Expiry, Version};
-use ring::Token;
 use schema::{RowCopy, RowKey, TableEpoch};
 
-use super::super::groups;
-use super::super::walks::Stored;
+use super::super::walks::{Stored, token};
 use super::{fixture, id};
 use crate::fixture::{row, small, version};
 
@@ -68,10 +66,6 @@ fn stored(model: &Model) -> Stored {
     }
     rows.sort_by(|one, other| one.0.cmp(&other.0));
     Stored { fixture, rows }
-}
-
-fn token(p: i32) -> Token {
-    Token::of_key(&p.to_be_bytes())
 }
 
 impl Query {
@@ -181,7 +175,7 @@ proptest! {
         wanted.dedup_by_key(|line| line.chars().next());
         let limit = if is_distinct { "" } else { " PER PARTITION LIMIT 1" };
         let text = format!("{} GROUP BY p{limit}", query.text());
-        let pages = groups::pages(&stored(&model), &text, size, (round_max, pauses));
+        let (pages, _) = stored(&model).pages_with(&text, size, (round_max, pauses));
         prop_assert_eq!(pages.concat(), wanted, "{}", text);
     }
 
