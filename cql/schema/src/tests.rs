@@ -14,7 +14,12 @@ fn create_keyspace(if_not_exists: bool) -> MetadataChange {
     MetadataChange::CreateKeyspace { keyspace: keyspace("app", strategy), if_not_exists }
 }
 
-fn refusal(value: &ClusterMetadata, change: &MetadataChange) -> ChangeError {
+/// A cluster with the table `app.t (k int PRIMARY KEY, v text)`, after `changes`.
+pub(crate) fn cluster(changes: &[MetadataChange]) -> ClusterMetadata {
+    after(after(formed(), &[create_keyspace(false), create_table(false)]), changes)
+}
+
+pub(crate) fn refusal(value: &ClusterMetadata, change: &MetadataChange) -> ChangeError {
     match change.apply(value, ChangeId(1)) {
         Err(ChangeDeclined::Refused(error)) => error,
         other => panic!("{other:?}"),

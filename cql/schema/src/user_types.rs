@@ -212,11 +212,10 @@ fn no_type(keyspace: &Keyspace, name: &str) -> ChangeError {
 
 #[cfg(test)]
 mod tests {
-    use ring::register::ChangeId;
 
     use super::*;
     use crate::testing::{after, create_rich_table, create_type, formed, keyspace};
-    use crate::{ChangeDeclined, ClusterMetadata, MetadataChange};
+    use crate::{ClusterMetadata, MetadataChange};
 
     fn with_type() -> ClusterMetadata {
         let strategy = ring::Strategy::Simple { replication_factor: 3 };
@@ -236,10 +235,7 @@ mod tests {
     }
 
     fn refusal(value: &ClusterMetadata, change: &MetadataChange) -> String {
-        match change.apply(value, ChangeId(1)) {
-            Err(ChangeDeclined::Refused(error)) => error.to_string(),
-            other => panic!("{other:?}"),
-        }
+        crate::tests::refusal(value, change).to_string()
     }
 
     #[test]

@@ -1,25 +1,17 @@
 //! Tests of index definitions: their rules, their limits and their stored form.
 
-use ring::Strategy;
 use ring::register::ChangeId;
 
 use super::*;
 use crate::access::{Access, AccessError, Actor, Permission, Resource, RoleChange, RoleOptions};
 use crate::testing::{
-    after, create_rich_table, create_table, create_type, drop_table, formed, golden, index_spec,
-    keyspace,
+    after, create_rich_table, create_table, create_type, drop_table, golden, index_spec,
 };
+use crate::tests::cluster;
 use crate::{
     Alteration, ChangeDeclined, ClusterMetadata, ColumnId, DecodeError, MetadataChange, SizeError,
     Snapshot, TableId, TypeAlteration,
 };
-
-/// A cluster with the table `app.t (k int PRIMARY KEY, v text)`, after `changes`.
-fn cluster(changes: &[MetadataChange]) -> ClusterMetadata {
-    let keyspace = keyspace("app", Strategy::Simple { replication_factor: 3 });
-    let keyspace = MetadataChange::CreateKeyspace { keyspace, if_not_exists: false };
-    after(after(formed(), &[keyspace, create_table(false)]), changes)
-}
 
 fn create_index(spec: IndexSpec) -> MetadataChange {
     MetadataChange::CreateIndex { spec, if_not_exists: false }
@@ -63,10 +55,7 @@ fn indexes<'a>(value: &'a ClusterMetadata, of: &str) -> Vec<(&'a str, u32)> {
 }
 
 fn refusal(value: &ClusterMetadata, change: &MetadataChange) -> String {
-    match change.apply(value, ChangeId(1)) {
-        Err(ChangeDeclined::Refused(error)) => error.to_string(),
-        other => panic!("{other:?}"),
-    }
+    crate::tests::refusal(value, change).to_string()
 }
 
 fn has_no_effect(value: &ClusterMetadata, change: &MetadataChange) -> bool {

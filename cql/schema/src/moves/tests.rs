@@ -9,6 +9,7 @@ use ring::register::ChangeId;
 use ring::{HostId, StoreId, Strategy};
 
 use crate::testing::{after, create_rich_table, create_type, founded, golden, keyspace, member};
+use crate::tests::refusal;
 use crate::{
     ChangeDeclined, ChangeError, ClusterMetadata, Leaving, Member, MetadataChange, Snapshot,
 };
@@ -31,13 +32,6 @@ fn try_change(value: &ClusterMetadata, change: &MetadataChange) -> ClusterMetada
         Ok(next) => next,
         Err(ChangeDeclined::Nothing) => value.clone(),
         Err(ChangeDeclined::Refused(error)) => panic!("{error}"),
-    }
-}
-
-fn refusal(value: &ClusterMetadata, change: &MetadataChange) -> ChangeError {
-    match change.apply(value, ChangeId(1)) {
-        Err(ChangeDeclined::Refused(error)) => error,
-        other => panic!("{other:?}"),
     }
 }
 

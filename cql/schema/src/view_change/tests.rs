@@ -1,20 +1,11 @@
 //! Tests of view definitions: races with other changes, their limit and their stored form.
 
-use ring::Strategy;
 use ring::register::ChangeId;
 
 use super::*;
-use crate::testing::{
-    after, create_table, create_view, drop_table, formed, golden, index_spec, keyspace,
-};
+use crate::testing::{after, create_table, create_view, drop_table, golden, index_spec};
+use crate::tests::cluster;
 use crate::{Alteration, ChangeDeclined, ClusterMetadata, MetadataChange, Snapshot};
-
-/// A cluster with the table `app.t (k int PRIMARY KEY, v text)`, after `changes`.
-fn cluster(changes: &[MetadataChange]) -> ClusterMetadata {
-    let keyspace = keyspace("app", Strategy::Simple { replication_factor: 3 });
-    let keyspace = MetadataChange::CreateKeyspace { keyspace, if_not_exists: false };
-    after(after(formed(), &[keyspace, create_table(false)]), changes)
-}
 
 fn edited(edit: impl FnOnce(&mut MaterializedView)) -> MetadataChange {
     let mut create = create_view();
