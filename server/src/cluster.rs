@@ -455,13 +455,10 @@ impl Cluster {
 
 #[cfg(test)]
 mod tests {
+    use schema::testing::host;
     use uuid::Uuid;
 
     use super::*;
-
-    fn host(id: u128) -> HostId {
-        HostId(Uuid::from_u128(id))
-    }
 
     fn announced(epoch: u64) -> PeerMetadata {
         let generation = ring::register::Generation::FIRST;

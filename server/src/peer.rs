@@ -37,4 +37,4 @@ pub use pool::{Handshake, Pool, PoolOptions, Target};
 pub use crate::row_list::RowList;
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

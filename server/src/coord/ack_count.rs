@@ -92,14 +92,10 @@ impl AckCount {
 #[cfg(test)]
 mod tests {
     use ring::Strategy;
+    use schema::testing::host;
     use types::Consistency;
-    use uuid::Uuid;
 
     use super::*;
-
-    fn host(number: u128) -> HostId {
-        HostId(Uuid::from_u128(number))
-    }
 
     fn ack_count(level: Consistency, answered: &[(u128, bool)]) -> AckCount {
         let strategy = Strategy::Simple { replication_factor: 3 };

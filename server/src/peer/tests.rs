@@ -8,6 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::FutureExt;
 use ring::{HostId, StoreId};
+use schema::testing::host;
 use tokio::net::TcpListener;
 use tokio::sync::Notify;
 use uuid::Uuid;
@@ -20,6 +21,27 @@ use crate::trace::{Component, Trace};
 mod golden;
 
 const READ: PeerRequest = PeerRequest::ReadRow { as_stand_in: false, digest: false };
+
+/// The handshake of a test node with this host id, store id and internode address.
+pub(crate) struct FixedHello(pub(crate) HostId, pub(crate) StoreId, pub(crate) SocketAddr);
+
+impl Handshake for FixedHello {
+    fn hello(&self, class: Class) -> Hello {
+        Hello {
+            protocol: PROTOCOL,
+            cluster_name: "flock".to_owned(),
+            cluster_id: None,
+            host: self.0,
+            store: self.1,
+            internode: self.2,
+            epoch: 0,
+            wall_us: 0,
+            class,
+        }
+    }
+
+    fn met(&self, _: &Hello) {}
+}
 
 struct Local {
     name: &'static str,
@@ -104,10 +126,6 @@ impl Handler for Echo {
 
 /// A silent connection is closed after ten of these intervals.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
-
-fn host(number: u128) -> HostId {
-    HostId(Uuid::from_u128(number))
-}
 
 fn local(name: &'static str, number: u128, cluster_id: Option<u128>) -> Arc<dyn Handshake> {
     Arc::new(Local { name, host: host(number), cluster_id: cluster_id.map(Uuid::from_u128) })

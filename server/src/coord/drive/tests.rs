@@ -12,6 +12,7 @@ use repair::cells::Ranges;
 use repair::version::{Actor, Columns, Dot, Expiry, SiblingLimits, Siblings, VersionVector, Write};
 use ring::register::{Acceptors, ChangeId, Stores};
 use ring::{StoreId, Strategy, Token};
+use schema::testing::host;
 use schema::{
     ClusterMetadata, ColumnKind, Conflict, InitialMetadata, Keyspace, Member, MetadataChange,
     PartitionWrite, ReplicaMutation, RowChange, RowCopy, RowKey, RowRead, Secret, Secrets,
@@ -28,9 +29,10 @@ use crate::coord::{
     AckCount, BACKGROUND_MAX, PageForm, ReadError, WriteError, WriteResult, WrittenRow, page_answer,
 };
 use crate::network::TcpNetwork;
+use crate::peer::tests::FixedHello;
 use crate::peer::{
-    Class, Handler, Handshake, Hello, Listener, PROTOCOL, PeerAnswer, PoolOptions, RangeRequest,
-    ReceivedRequest, Refusal, RowList,
+    Handler, Hello, Listener, PeerAnswer, PoolOptions, RangeRequest, ReceivedRequest, Refusal,
+    RowList,
 };
 use crate::replica::{ReplicaPage, StandInQuota};
 use crate::store::commit::{CommitHandle, QueueLimits, queue};
@@ -48,30 +50,6 @@ mod rows;
 mod sick_disks;
 
 const WAIT: Duration = Duration::from_secs(20);
-
-fn host(number: u128) -> HostId {
-    HostId(Uuid::from_u128(number))
-}
-
-struct Local(HostId, SocketAddr);
-
-impl Handshake for Local {
-    fn hello(&self, class: Class) -> Hello {
-        Hello {
-            protocol: PROTOCOL,
-            cluster_name: "flock".to_owned(),
-            cluster_id: None,
-            host: self.0,
-            store: StoreId(1),
-            internode: self.1,
-            epoch: 0,
-            wall_us: 0,
-            class,
-        }
-    }
-
-    fn met(&self, _: &Hello) {}
-}
 
 /// A mock replica. It accepts forwarded writes, or refuses them as not ready.
 #[derive(Default)]
@@ -201,7 +179,7 @@ async fn serve(number: u128, is_ready: bool) -> (Arc<Peer>, SocketAddr) {
         Listener::bind(&TcpNetwork::default(), ([127, 0, 0, 1], 0).into(), 1 << 20).await.unwrap();
     let address = listener.address().unwrap();
     tokio::spawn(listener.serve(
-        Arc::new(Local(host(number), address)),
+        Arc::new(FixedHello(host(number), StoreId(1), address)),
         Arc::clone(&peer),
         Arc::default(),
     ));
@@ -324,7 +302,7 @@ impl Restarted {
             clock: Arc::clone(&clock),
             network: Arc::new(TcpNetwork::default()),
         };
-        let pool = Arc::new(Pool::new(Arc::new(Local(me, one_at)), options));
+        let pool = Arc::new(Pool::new(Arc::new(FixedHello(me, StoreId(1), one_at)), options));
         let metadata_cache = MetadataCache::new(
             Arc::clone(&cluster),
             commits.clone(),

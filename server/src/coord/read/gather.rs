@@ -140,14 +140,10 @@ impl ReplicaSelector {
 #[cfg(test)]
 mod tests {
     use ring::Strategy;
+    use schema::testing::host;
     use types::Consistency;
-    use uuid::Uuid;
 
     use super::*;
-
-    fn host(number: u128) -> HostId {
-        HostId(Uuid::from_u128(number))
-    }
 
     fn hosts(numbers: &[u128]) -> Hosts {
         numbers.iter().copied().map(host).collect()

@@ -2,10 +2,11 @@
 
 use repair::version::{Actor, Dot};
 use ring::{StoreId, Strategy};
+use schema::testing::host;
 use std::num::NonZeroU64;
 
 use super::*;
-use crate::coord::write::ack_tracker::tests::{host, targets};
+use crate::coord::write::ack_tracker::tests::targets;
 
 /// A version vector that covers the first `counter` writes of one actor.
 fn seen(counter: u64) -> VersionVector {

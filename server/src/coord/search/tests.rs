@@ -1,9 +1,8 @@
 use proptest::prelude::*;
 use ring::{Strategy, Token};
-use schema::testing::{after, create_rich_table, create_type, formed, keyspace};
+use schema::testing::{after, create_rich_table, create_type, formed, host, keyspace};
 use schema::{Conflict, MetadataChange, PartitionPrefix, RowCopy, TableEpoch};
 use types::Consistency;
-use uuid::Uuid;
 
 use super::view::ViewRound;
 use super::*;
@@ -23,10 +22,6 @@ fn table_with_static_column() -> Table {
 fn key(partition: u8, row: u8) -> Bytes {
     let prefix = PartitionPrefix::new(TABLE_EPOCH, Token::new(partition.into()), &[partition]);
     if row == 0 { prefix.static_row() } else { prefix.row(&[row]) }.into()
-}
-
-fn host(number: u128) -> HostId {
-    HostId(Uuid::from_u128(number))
 }
 
 /// Begins a search of segments with these replicas. Nodes with lower numbers are better.

@@ -202,12 +202,10 @@ impl Series {
 
 #[cfg(test)]
 mod tests {
+    use schema::testing::host;
+
     use super::*;
     use crate::clock::{Clock as _, SystemClock};
-
-    fn host(number: u128) -> HostId {
-        HostId(uuid::Uuid::from_u128(number))
-    }
 
     #[test]
     fn every_level_has_its_own_series() {

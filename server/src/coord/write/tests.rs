@@ -1,9 +1,10 @@
 //! Tests of the write state machine.
 
 use ring::Unavailable;
+use schema::testing::host;
 use types::Consistency;
 
-use super::ack_tracker::tests::{host, kept, send, targets};
+use super::ack_tracker::tests::{kept, send, targets};
 use super::*;
 use crate::store::commit::CommitError;
 use crate::store::engine::EngineError;

@@ -24,7 +24,8 @@ use crate::faults::Faults;
 use crate::front::events::tests::{create_keyspace, drop_keyspace, founded};
 use crate::front::{Coverage, FrontParts, NodeViews, ViewFailure};
 use crate::network::{SocketInput, TcpNetwork};
-use crate::peer::{Class, Handshake, Hello, PROTOCOL, Peers, Pool, PoolOptions};
+use crate::peer::tests::FixedHello;
+use crate::peer::{Peers, Pool, PoolOptions};
 use crate::register::{MetadataCache, Proposals};
 use crate::replica::{Replica, StandInQuota};
 use crate::reports::Reports;
@@ -84,26 +85,6 @@ impl NodeViews for NoViews {
     }
 }
 
-struct Local(HostId);
-
-impl Handshake for Local {
-    fn hello(&self, class: Class) -> Hello {
-        Hello {
-            protocol: PROTOCOL,
-            cluster_name: "flock".to_owned(),
-            cluster_id: None,
-            host: self.0,
-            store: StoreId(1),
-            internode: ADDRESS,
-            epoch: 0,
-            wall_us: 0,
-            class,
-        }
-    }
-
-    fn met(&self, _: &Hello) {}
-}
-
 /// The CQL server of a node that has no metadata yet.
 fn front() -> Arc<Front> {
     let opened = open_in_memory(&MemoryDisk::new(), &mut || 1).unwrap();
@@ -121,7 +102,7 @@ fn front() -> Arc<Front> {
         clock: Arc::clone(&clock),
         network: Arc::new(TcpNetwork::default()),
     };
-    let pool = Arc::new(Pool::new(Arc::new(Local(me)), options));
+    let pool = Arc::new(Pool::new(Arc::new(FixedHello(me, StoreId(1), ADDRESS)), options));
     let metadata_cache = Arc::new(MetadataCache::new(
         Arc::clone(&cluster),
         commits.clone(),

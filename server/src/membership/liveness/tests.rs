@@ -1,14 +1,10 @@
 //! Tests of nodes that miss heartbeats, cannot receive, have stopped or are flapping.
 
-use uuid::Uuid;
+use schema::testing::host;
 
 use super::*;
 
 const QUICK: Duration = Duration::from_millis(500);
-
-fn host(number: u128) -> HostId {
-    HostId(Uuid::from_u128(number))
-}
 
 /// Another node's view of host 1, and the current time.
 struct Scene {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use schema::testing::host;
 use tokio::time::{Instant, timeout};
 
 use super::*;
@@ -9,10 +10,6 @@ use crate::faults::Faults;
 use crate::store::commit::{QueueLimits, queue};
 use crate::store::open_in_memory;
 use crate::store::simulated::MemoryDisk;
-
-fn host(number: u128) -> HostId {
-    HostId(Uuid::from_u128(number))
-}
 
 fn id(number: i64) -> BatchId {
     BatchId::new(number, 7)

@@ -100,6 +100,8 @@ fn read_note(note: &[u8]) -> Option<(StoreId, i64)> {
 
 #[cfg(test)]
 mod tests {
+    use schema::testing::host;
+
     use super::*;
     use crate::faults::Faults;
     use crate::store::commit::Committer;
@@ -108,10 +110,6 @@ mod tests {
     use crate::store::simulated::MemoryDisk;
 
     const TABLE_EPOCH: TableEpoch = TableEpoch { table: 1, epoch: 2 };
-
-    fn host(number: u128) -> HostId {
-        HostId(uuid::Uuid::from_u128(number))
-    }
 
     #[test]
     fn times_survive_a_restart_and_apply_to_one_store_id() {

@@ -28,9 +28,10 @@ use super::*;
 use crate::clock::SystemClock;
 use crate::cluster::Feature;
 use crate::network::TcpNetwork;
+use crate::peer::tests::FixedHello;
 use crate::peer::{
-    Body, Class, Handler, Handshake, Hello, Listener, PROTOCOL, PeerAnswer, PeerRequest, Pool,
-    PoolOptions, ReceivedRequest, Refusal, RowList,
+    Body, Handler, Handshake, Hello, Listener, PeerAnswer, PeerRequest, Pool, PoolOptions,
+    ReceivedRequest, Refusal, RowList,
 };
 use crate::replica::{DigestOptions, Missed, StandInQuota};
 use crate::store::commit::{CommitHandle, QueueLimits, queue};
@@ -45,26 +46,6 @@ const ANSWER_WAIT: Duration = Duration::from_mins(1);
 const JOURNAL_BYTES: u64 = 256 << 10;
 
 const TABLE_EPOCH: TableEpoch = TableEpoch { table: 0, epoch: 0 };
-
-struct Local(HostId, StoreId, SocketAddr);
-
-impl Handshake for Local {
-    fn hello(&self, class: Class) -> Hello {
-        Hello {
-            protocol: PROTOCOL,
-            cluster_name: "flock".to_owned(),
-            cluster_id: None,
-            host: self.0,
-            store: self.1,
-            internode: self.2,
-            epoch: 0,
-            wall_us: 0,
-            class,
-        }
-    }
-
-    fn met(&self, _: &Hello) {}
-}
 
 /// The handler of a test node's internode requests.
 struct TestHandler {
@@ -191,7 +172,7 @@ fn born(unborn: PendingNode, value: &ClusterMetadata) -> Node {
         clock: Arc::clone(&clock),
         network: Arc::new(TcpNetwork::default()),
     };
-    let local = Arc::new(Local(store_identity.host, store_identity.store, address));
+    let local = Arc::new(FixedHello(store_identity.host, store_identity.store, address));
     let pool = Arc::new(Pool::new(Arc::clone(&local) as Arc<dyn Handshake>, pool_options));
     let metadata_cache = Arc::new(MetadataCache::new(
         Arc::clone(&cluster),

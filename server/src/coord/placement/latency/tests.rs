@@ -1,13 +1,9 @@
 //! Tests of replica ranking and of the speculative retry delay.
 
 use proptest::prelude::*;
-use uuid::Uuid;
+use schema::testing::host;
 
 use super::*;
-
-fn host(number: u128) -> HostId {
-    HostId(Uuid::from_u128(number))
-}
 
 fn ms(ms: u64) -> Duration {
     Duration::from_millis(ms)

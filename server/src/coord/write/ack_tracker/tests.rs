@@ -1,14 +1,10 @@
 //! Tests of the targets and hints of a write.
 
 use ring::Strategy;
+use schema::testing::host;
 use types::Consistency;
-use uuid::Uuid;
 
 use super::*;
-
-pub(in crate::coord) fn host(number: u128) -> HostId {
-    HostId(Uuid::from_u128(number))
-}
 
 /// Replicas 1, 2 and 3. `stand_ins` pairs a down replica with its stand-in.
 pub(in crate::coord) fn targets(
