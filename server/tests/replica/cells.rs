@@ -8,7 +8,7 @@ use futures::executor::block_on;
 use proptest::prelude::*;
 use repair::cells::{self, Expiry, Ranges, WriteStamp, merge_encoded};
 use repair::changes::Cause;
-use repair::version::{self, Columns, SafeRule, SiblingLimits, StampError, VersionVector, Write};
+use repair::version::{self, SafeRule, SiblingLimits, StampError, VersionVector, Write};
 use ring::Token;
 use schema::{
     Conflict::{Lww, Siblings},
@@ -22,7 +22,7 @@ use starling_server::store::commit::CommitError;
 use starling_server::store::engine::Family;
 use starling_server::store::simulated::Room;
 
-use super::copies::reader;
+use super::copies::{insert, reader};
 use super::store::{Refused, Store, key, write};
 
 const TABLE_EPOCH: TableEpoch = TableEpoch { table: 2, epoch: 1 };
@@ -52,13 +52,6 @@ fn covered(start: &'static [u8], end: Option<&'static [u8]>, timestamp: i64) -> 
 
 fn cover(partition: &PartitionPrefix, ranges: &Ranges) -> ReplicaMutation {
     ReplicaMutation::Cells { key: partition.as_bytes().clone(), operand: ranges.encode().into() }
-}
-
-fn insert(text: &'static str) -> Write {
-    let column = version::VersionColumn { id: 1, value: text.as_bytes(), expiry: Expiry::Never };
-    let columns = Columns::from_iter([column]);
-    let change = version::Change::Insert { columns, marker: Expiry::Never };
-    write(&VersionVector::default(), change)
 }
 
 fn versioned(number: u64, write: Write) -> ReplicaMutation {

@@ -18,7 +18,7 @@ use starling_server::store::simulated::{MemoryDisk, Room};
 
 use super::store::{Refused, Store, key, write};
 
-fn insert(text: &str) -> Write {
+pub(crate) fn insert(text: &str) -> Write {
     let column = VersionColumn { id: 1, value: text.as_bytes(), expiry: Expiry::Never };
     let columns = Columns::from_iter([column]);
     write(&VersionVector::default(), Change::Insert { columns, marker: Expiry::Never })

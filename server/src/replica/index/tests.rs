@@ -24,6 +24,20 @@ use crate::store::simulated::{MemoryDisk, Room};
 const TABLE_EPOCH: TableEpoch = TableEpoch { table: 0, epoch: 0 };
 const INDEX: IndexId = IndexId(1);
 
+/// Opens a replica on `disk` and starts its commit loop. A new store draws `id` for its ids.
+#[expect(clippy::disallowed_methods, reason = "the commit loop of the test")]
+pub(in crate::replica) fn running_replica(
+    disk: &MemoryDisk,
+    id: u128,
+    quota_bytes: u64,
+) -> Replica {
+    let opened = open_in_memory(disk, &mut || id).unwrap();
+    let engine = Arc::clone(&opened.engine);
+    let (handle, commit_loop) = queue(opened, QueueLimits::default(), Faults::NONE).unwrap();
+    tokio::spawn(commit_loop.run());
+    Replica::new(engine, handle, StandInQuota::up_to(quota_bytes))
+}
+
 /// A replica with the LWW table `(k int, c int, v set<int>)`, and an index on the elements of `v`.
 struct Lab {
     replica: Arc<Replica>,
@@ -32,13 +46,8 @@ struct Lab {
 }
 
 impl Lab {
-    #[expect(clippy::disallowed_methods, reason = "the commit loop of the test")]
     fn open(disk: &MemoryDisk) -> Self {
-        let opened = open_in_memory(disk, &mut || 7).unwrap();
-        let engine = Arc::clone(&opened.engine);
-        let (handle, commit_loop) = queue(opened, QueueLimits::default(), Faults::NONE).unwrap();
-        tokio::spawn(commit_loop.run());
-        let replica = Replica::new(engine, handle, StandInQuota::up_to(0)).in_pieces_of(Some(3));
+        let replica = running_replica(disk, 7, 0).in_pieces_of(Some(3));
         Self { replica: Arc::new(replica), snapshot: snapshot(true), timestamp: 0 }
     }
 

@@ -356,4 +356,4 @@ fn past(range: &KeyRange, span: &KeyRange, order: Order) -> KeyRange {
 }
 
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;

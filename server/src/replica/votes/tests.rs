@@ -1,5 +1,3 @@
-use std::sync::Arc;
-
 use repair::cells::{Row, WriteStamp};
 use repair::version::Expiry;
 use ring::{HostId, Token};
@@ -7,22 +5,14 @@ use schema::{Conflict, RowKey};
 use uuid::Uuid;
 
 use super::*;
-use crate::faults::Faults;
-use crate::replica::StandInQuota;
-use crate::store::commit::{QueueLimits, queue};
-use crate::store::open_in_memory;
+use crate::replica::index::tests::running_replica;
 use crate::store::simulated::{MemoryDisk, Room};
 
 const TABLE_EPOCH: TableEpoch = TableEpoch { table: 1, epoch: 2 };
 const GROUP: GroupId = GroupId { table: 1, table_epoch: 2, partition: 3 };
 
-#[expect(clippy::disallowed_methods, reason = "the commit loop of the test")]
 fn replica(disk: &MemoryDisk) -> Replica {
-    let opened = open_in_memory(disk, &mut || 7).unwrap();
-    let engine = Arc::clone(&opened.engine);
-    let (handle, commit_loop) = queue(opened, QueueLimits::default(), Faults::NONE).unwrap();
-    tokio::spawn(commit_loop.run());
-    Replica::new(engine, handle, StandInQuota::up_to(0))
+    running_replica(disk, 7, 0)
 }
 
 fn ballot(counter: u64) -> Ballot {

@@ -9,37 +9,20 @@ use ring::Token;
 use schema::{PartitionPrefix, TableEpoch};
 
 use super::*;
-use crate::faults::Faults;
-use crate::replica::{Replica, StandInQuota};
-use crate::store::commit::{QueueLimits, queue};
-use crate::store::engine::{Batch, Durability, Family};
-use crate::store::open_in_memory;
-use crate::store::simulated::MemoryDisk;
+use crate::replica::Replica;
+use crate::replica::read::seek::tests::{commit, in_memory, partition};
+use crate::store::engine::{Batch, Family};
 
 const TABLE: TableEpoch = TableEpoch { table: 1, epoch: 1 };
 const CACHE_BYTES: usize = 1 << 20;
 
 fn replica() -> Replica {
-    let mut opened = open_in_memory(&MemoryDisk::new(), &mut || 1).unwrap();
-    opened.add_cache(CACHE_BYTES, Faults::NONE);
-    let engine = Arc::clone(&opened.engine);
-    let (commits, _) = queue(opened, QueueLimits::default(), Faults::NONE).unwrap();
-    Replica::new(engine, commits, StandInQuota::up_to(0)).with_partition_cache(CACHE_BYTES)
-}
-
-fn partition(number: i64) -> PartitionPrefix {
-    PartitionPrefix::new(TABLE, Token::new(number), b"p")
+    in_memory(CACHE_BYTES).with_partition_cache(CACHE_BYTES)
 }
 
 fn query(of: i64, order: Order, rows_max: u32) -> PageQuery {
     let range = partition(of).range();
     PageQuery { conflict: Conflict::Lww, range, order, rows_max, omits_shadowed: true }
-}
-
-fn commit(replica: &Replica, fill: impl FnOnce(&mut Batch)) {
-    let mut batch = Batch::default();
-    fill(&mut batch);
-    replica.engine().commit(&batch, Durability::Unsynced).unwrap();
 }
 
 fn insert(replica: &Replica, of: i64, clustering: u32, timestamp: i64) {

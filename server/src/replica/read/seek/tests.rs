@@ -32,7 +32,7 @@ fn replica_of(mut opened: OpenStore, index_bytes: usize) -> Replica {
     Replica::new(engine, commits, StandInQuota::up_to(0))
 }
 
-fn in_memory(index_bytes: usize) -> Replica {
+pub(in crate::replica::read) fn in_memory(index_bytes: usize) -> Replica {
     replica_of(open_in_memory(&MemoryDisk::new(), &mut || 1).unwrap(), index_bytes)
 }
 
@@ -41,7 +41,7 @@ fn on_disk() -> (Replica, tempfile::TempDir) {
     (replica_of(open(home.path(), &RocksOptions::default(), &mut || 1).unwrap(), 64 << 20), home)
 }
 
-fn partition(number: i64) -> PartitionPrefix {
+pub(in crate::replica::read) fn partition(number: i64) -> PartitionPrefix {
     PartitionPrefix::new(TABLE, Token::new(number), b"p")
 }
 
@@ -69,7 +69,7 @@ fn delete(batch: &mut Batch, of: i64, rows: std::ops::Range<u32>, timestamp: i64
     batch.merge(Family::Rows, partition(of).as_bytes().clone(), ranges.encode());
 }
 
-fn commit(replica: &Replica, fill: impl FnOnce(&mut Batch)) {
+pub(in crate::replica::read) fn commit(replica: &Replica, fill: impl FnOnce(&mut Batch)) {
     let mut batch = Batch::default();
     fill(&mut batch);
     replica.engine().commit(&batch, Durability::Unsynced).unwrap();

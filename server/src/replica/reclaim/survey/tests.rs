@@ -9,11 +9,9 @@ use ring::{StoreId, Token};
 use schema::{RowKey, TableEpoch};
 
 use super::*;
-use crate::faults::Faults;
-use crate::replica::{Fence, StandInQuota};
-use crate::store::commit::{QueueLimits, queue};
+use crate::replica::Fence;
+use crate::replica::index::tests::running_replica;
 use crate::store::engine::{Batch, Durability};
-use crate::store::open_in_memory;
 use crate::store::simulated::MemoryDisk;
 use crate::upkeep::anti_entropy::span_of;
 
@@ -22,13 +20,8 @@ const ALL: RangeInclusive<Token> = Token::MIN..=Token::MAX;
 const AGE: i64 = 1_000;
 
 /// A replica with its own in-memory store.
-#[expect(clippy::disallowed_methods, reason = "the commit loop of the test")]
 fn replica() -> Replica {
-    let opened = open_in_memory(&MemoryDisk::new(), &mut || StoreId(1).0).unwrap();
-    let engine = Arc::clone(&opened.engine);
-    let (handle, commit_loop) = queue(opened, QueueLimits::default(), Faults::NONE).unwrap();
-    tokio::spawn(commit_loop.run());
-    Replica::new(engine, handle, StandInQuota::up_to(1 << 20))
+    running_replica(&MemoryDisk::new(), 1, 1 << 20)
 }
 
 /// The key of the row with this clustering key in the test's only CQL partition.

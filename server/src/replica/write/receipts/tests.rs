@@ -12,24 +12,16 @@ use schema::{ReplicaMutation, Snapshot, TableEpoch};
 use super::*;
 use crate::clock::SystemClock;
 use crate::cluster::Cluster;
-use crate::faults::Faults;
-use crate::replica::StandInQuota;
+use crate::replica::index::tests::running_replica;
 use crate::replica::reclaim::rewrite::Shrunk;
-use crate::store::commit::{QueueLimits, queue};
-use crate::store::open_in_memory;
 use crate::store::simulated::MemoryDisk;
 use crate::upkeep::reclaim::receipts;
 
 const STORE: StoreId = StoreId(1);
 const HITS: u32 = 2;
 
-#[expect(clippy::disallowed_methods, reason = "the commit loop of the test")]
 fn replica() -> Replica {
-    let opened = open_in_memory(&MemoryDisk::new(), &mut || STORE.0).unwrap();
-    let engine = Arc::clone(&opened.engine);
-    let (handle, commit_loop) = queue(opened, QueueLimits::default(), Faults::NONE).unwrap();
-    tokio::spawn(commit_loop.run());
-    Replica::new(engine, handle, StandInQuota::up_to(1 << 20))
+    running_replica(&MemoryDisk::new(), STORE.0, 1 << 20)
 }
 
 fn row() -> RowKey {
