@@ -30,13 +30,6 @@ fn text(text: &str) -> Vec<u8> {
     text.as_bytes().to_vec()
 }
 
-fn prepared(client: &mut Client, statement: &str) -> Result<Vec<u8>> {
-    match client.prepare(statement)? {
-        Reply::Prepared(id) => Ok(id),
-        other => anyhow::bail!("{statement}: {other:?}"),
-    }
-}
-
 fn partition(client: &mut Client, kind: &str, p: i32) -> Result<Vec<String>> {
     client.rows(&format!("SELECT c, v FROM app.{kind} WHERE p = {p}"))?.shown()
 }
@@ -47,7 +40,7 @@ fn prepared_statements_and_texts_go_together() -> Result<()> {
     let mut client = cluster.nodes()[0].client()?;
     for kind in KINDS {
         let insert = format!("INSERT INTO app.{kind} (p, c, v) VALUES (?, ?, ?)");
-        let id = prepared(&mut client, &insert)?;
+        let id = client.prepared_id(&insert)?;
         let delete = format!("DELETE FROM app.{kind} WHERE p = 1 AND c = ?");
         client.run(&format!("INSERT INTO app.{kind} (p, c, v) VALUES (1, 9, 'old')"))?;
         let batch = Batch {
@@ -103,7 +96,7 @@ fn a_batch_in_text_is_prepared_and_executed() -> Result<()> {
             "BEGIN BATCH INSERT INTO app.{kind} (p, c, v) VALUES (1, 1, 'a'); \
              UPDATE app.{kind} SET v = 'b' WHERE p = 1 AND c = 2; APPLY BATCH"
         );
-        prepared(&mut client, &text)?;
+        client.prepared_id(&text)?;
         client.run(&text)?;
         assert_eq!(partition(&mut client, kind, 1)?, ["1 | a", "2 | b"], "{kind}");
         client.run(&format!("DELETE FROM app.{kind} WHERE p = 1 AND c > 1"))?;

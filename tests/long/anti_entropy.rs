@@ -49,10 +49,7 @@ fn load(node: IpAddr, rows: usize) -> Result<()> {
 
 fn write(node: IpAddr, partitions: impl Iterator<Item = usize>) -> Result<()> {
     let mut client = Client::connect(node)?;
-    let Reply::Prepared(id) = client.prepare("INSERT INTO app.t (p, n, v) VALUES (?, ?, ?)")?
-    else {
-        anyhow::bail!("PREPARE failed");
-    };
+    let id = client.prepared_id("INSERT INTO app.t (p, n, v) VALUES (?, ?, ?)")?;
     for partition in partitions {
         let values = |row| {
             let text = format!("{partition}/{row} {}", "x".repeat(VALUE_BYTES));
@@ -86,9 +83,7 @@ fn forget(node: IpAddr, rows: usize, partitions: usize) -> Result<()> {
 fn repair_output(node: IpAddr, more: &[&str]) -> Result<String> {
     let mut command = Command::new(place::binary()?);
     command.args(["repair", "--wait", "--host"]).arg(node.to_string()).args(more);
-    let outcome = wait::run(&mut command, ROUND_LIMIT)?;
-    ensure!(outcome.status.success(), "{command:?}: {outcome:?}");
-    Ok(outcome.stdout)
+    wait::output(&mut command, ROUND_LIMIT)
 }
 
 /// Like [`repair_output`], but returns the JSON output.

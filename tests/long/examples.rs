@@ -152,8 +152,6 @@ impl<'a> Reader<'a> {
 
     fn succeed(&self, command: &mut Command) -> Result<String> {
         let home = self.home.path();
-        let outcome = wait::run(command.current_dir(home).env("HOME", home), LIMIT)?;
-        ensure!(outcome.status.success(), "{command:?}: {}{}", outcome.stdout, outcome.stderr);
-        Ok(outcome.stdout)
+        wait::output(command.current_dir(home).env("HOME", home), LIMIT)
     }
 }

@@ -64,7 +64,7 @@ fn large_prepared_statements_are_evicted_by_their_size() -> Result<()> {
     let mut executions = Vec::new();
     for key in 0..10 {
         let text = format!("SELECT body FROM app.notes WHERE note_id = {key} /* {comment} */");
-        let Reply::Prepared(id) = client.prepare(&text)? else { anyhow::bail!("not prepared") };
+        let id = client.prepared_id(&text)?;
         // The id, consistency level ONE, and no flags.
         executions.push([&[0, 16], &id[..], &[0, 1, 0]].concat());
     }

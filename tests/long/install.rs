@@ -181,7 +181,5 @@ fn runs(program: &Path, settings: &Path) -> Result<()> {
 }
 
 fn succeed(command: &mut Command) -> Result<String> {
-    let outcome = wait::run(command, LIMIT)?;
-    ensure!(outcome.status.success(), "{command:?}: {}\n{}", outcome.status, outcome.stderr);
-    Ok(outcome.stdout)
+    wait::output(command, LIMIT)
 }

@@ -16,8 +16,7 @@ fn allow_open_files() -> Result<()> {
     let process = std::process::id().to_string();
     let mut command = Command::new("prlimit");
     command.args(["--pid", &process, "--nofile=4096:"]);
-    let outcome = wait::run(&mut command, std::time::Duration::from_secs(10))?;
-    ensure!(outcome.status.success(), "{}", outcome.stderr);
+    wait::output(&mut command, std::time::Duration::from_secs(10))?;
     Ok(())
 }
 

@@ -21,8 +21,7 @@ fn alerts_fire_when_they_should_and_each_has_a_test() -> Result<()> {
     let (rules, tests) = ("docker/observe/alerts.yaml", "docker/observe/alerts_test.yaml");
     let mut promtool = Command::new(place::repository().join("docker/test/promtool"));
     promtool.arg(place::shared()?).args(["test", "rules", tests]).current_dir(place::repository());
-    let outcome = wait::run(&mut promtool, Duration::from_mins(3))?;
-    ensure!(outcome.status.success(), "{}{}", outcome.stdout, outcome.stderr);
+    wait::output(&mut promtool, Duration::from_mins(3))?;
     let tests = read(tests)?;
     for alert in read(rules)?.lines().filter_map(|line| line.trim().strip_prefix("- alert: ")) {
         ensure!(tests.contains(&format!("alertname=\"{alert}\"")), "{alert} has no test");

@@ -27,8 +27,7 @@ fn with_the_java_driver() -> Result<()> {
     compare("pipelined-java", |arguments| {
         let mut java = Command::new("java");
         java.args(["-cp", &format!("{}/*", jars.display())]).arg(&program).args(arguments);
-        let outcome = wait::run(&mut java, LIMIT)?;
-        ensure!(outcome.status.success(), "{outcome:?}");
+        wait::output(&mut java, LIMIT)?;
         Ok(())
     })
 }

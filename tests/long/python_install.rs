@@ -13,8 +13,7 @@ fn pip_installs_the_typed_package_of_this_version_from_git() -> Result<()> {
     let (python, home) = (Python::with(python::DRIVER)?, tempfile::tempdir()?);
     let run = |arguments: &[&str]| -> Result<()> {
         let mut command = python.command("python");
-        let outcome = wait::run(command.args(arguments).current_dir(home.path()), LIMIT)?;
-        ensure!(outcome.status.success(), "{outcome:?}");
+        wait::output(command.args(arguments).current_dir(home.path()), LIMIT)?;
         Ok(())
     };
     let url = format!("git+file://{}#subdirectory=driver/python", place::repository().display());

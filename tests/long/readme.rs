@@ -32,7 +32,7 @@ fn an_application_in_rust_connects_with_either_driver() -> Result<()> {
     let basket = here("README.md", "rust", &host)?;
     make_crate(place.path(), &[("plain", &plain), ("basket", &basket)])?;
     for name in ["plain", "basket"] {
-        printed(cargo(place.path())?.args(["run", "--bin", name]), BUILD_LIMIT)?;
+        wait::output(cargo(place.path())?.args(["run", "--bin", name]), BUILD_LIMIT)?;
     }
     let items = shell("SELECT items FROM shop.baskets WHERE who = 'alice'")?;
     assert_eq!(rows(&items, "items"), [serde_json::json!(["butter"])]);
@@ -61,8 +61,8 @@ fn the_baskets_stay_writable_while_their_replicas_are_down() -> Result<()> {
         down.iter().try_for_each(|node| cluster.node(*node).kill())?;
         cluster.wait_alive_count(live)?;
         let in_python = in_python.replace("bread", &format!("bread {live}"));
-        printed(python.command("python").args(["-c", &in_python]), LIMIT)?;
-        printed(cargo(place.path())?.args(["run", "--bin", "sloppy"]), BUILD_LIMIT)?;
+        wait::output(python.command("python").args(["-c", &in_python]), LIMIT)?;
+        wait::output(cargo(place.path())?.args(["run", "--bin", "sloppy"]), BUILD_LIMIT)?;
     }
     owners.iter().try_for_each(|node| cluster.node(*node).start())?;
     cluster.wait_ready()?;
@@ -80,13 +80,6 @@ fn the_baskets_stay_writable_while_their_replicas_are_down() -> Result<()> {
 pub(crate) fn here(page: &str, language: &str, host: &str) -> Result<String> {
     let program = examples::code(page, language)?.pop().context("the page has no program")?;
     Ok(program.replace("127.0.0.1", host))
-}
-
-/// Runs a program that must succeed, and returns its stdout.
-pub(crate) fn printed(command: &mut Command, limit: Duration) -> Result<String> {
-    let outcome = wait::run(command, limit)?;
-    ensure!(outcome.status.success(), "{command:?}: {}\n{}", outcome.status, outcome.stderr);
-    Ok(outcome.stdout)
 }
 
 /// Creates a crate outside of this workspace. Like an application, it depends on the driver by

@@ -91,7 +91,7 @@ fn a_partition_of_100_000_rows_costs_each_page_its_rows_and_one_more() -> Result
 /// Fills partition 1 by batches, with `c` and `v` from 0 up to `rows`.
 fn fill(client: &mut Client, table: &str, rows: i32) -> Result<()> {
     let insert = format!("INSERT INTO {table} (p, c, v) VALUES (1, ?, ?)");
-    let Reply::Prepared(id) = client.prepare(&insert)? else { anyhow::bail!("{insert}") };
+    let id = client.prepared_id(&insert)?;
     for first in (0..rows).step_by(10_000) {
         let row = |c: i32| (BatchStatement::Prepared(&id), vec![Some(c.to_be_bytes().to_vec()); 2]);
         let statements = (first..rows.min(first + 10_000)).map(row).collect();

@@ -223,9 +223,7 @@ fn restores(cluster: &Cluster, rows: u32) -> Result<()> {
     let folder = home.path().join("backup");
     let folder = folder.to_str().context("the path is not UTF-8")?;
     let run = |words: &[&str]| {
-        let outcome = wait::run(&mut command_on(cluster.addresses()[0], words)?, ALL_ROWS_WITHIN)?;
-        ensure!(outcome.status.success(), "{words:?}: {outcome:?}");
-        Ok(())
+        wait::output(&mut command_on(cluster.addresses()[0], words)?, ALL_ROWS_WITHIN)
     };
     run(&["backup", folder])?;
     rests(cluster)?;

@@ -284,7 +284,7 @@ impl User {
     }
 
     fn catch_up(&self, options: &str) -> Result<Vec<Value>> {
-        parse(&succeed(self.command("shop.t", options)?.arg("--until-idle"))?)
+        parse(&wait::output(self.command("shop.t", options)?.arg("--until-idle"), LIMIT)?)
     }
 
     fn expect_failure(&self, table: &str, code: i32, message: &str) -> Result<()> {
@@ -299,7 +299,7 @@ impl User {
         let script = format!("starling() {{ exec \"$PROGRAM\" \"$@\"; }}; {line}");
         let mut bash = Command::new("bash");
         bash.args(["-o", "pipefail", "-c", &script]).env("PROGRAM", place::binary()?);
-        succeed(bash.current_dir(self.home.path()))
+        wait::output(bash.current_dir(self.home.path()), LIMIT)
     }
 }
 
@@ -319,12 +319,6 @@ impl Drop for Running {
             eprintln!("starling changes may still run: {error}");
         }
     }
-}
-
-fn succeed(command: &mut Command) -> Result<String> {
-    let outcome = wait::run(command, LIMIT)?;
-    ensure!(outcome.status.success(), "{command:?}: {}", outcome.stderr);
-    Ok(outcome.stdout)
 }
 
 fn parse(lines: &str) -> Result<Vec<Value>> {

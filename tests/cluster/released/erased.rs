@@ -52,9 +52,7 @@ fn recover(is_backup_recent: bool) -> Result<()> {
         let script = script.replace("10.0.0.1", &cluster.addresses()[node].to_string());
         let mut shell = Command::new("sh");
         shell.args(["-ec", &script.replace("starling ", "\"$0\" ")]).arg(place::binary()?);
-        let outcome = wait::run(shell.current_dir(archive.path()), LIMIT)?;
-        ensure!(outcome.status.success(), "{script}: {outcome:?}");
-        Ok(outcome.stdout)
+        wait::output(shell.current_dir(archive.path()), LIMIT)
     };
 
     assert_eq!(totals(&cluster, "app")?, [ERASED; 3]);

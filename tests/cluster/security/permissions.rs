@@ -2,7 +2,7 @@
 
 mod secrecy;
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, ensure};
 use harness::cql::code::UNAUTHORIZED;
 use harness::cql::{Ask, Batch, BatchStatement, opcode, query_body};
 use harness::{Client, Cluster, Reply};
@@ -117,7 +117,7 @@ fn every_statement_needs_exactly_its_permissions() -> Result<()> {
             for (text, needs) in statements {
                 let is_allowed = needs.iter().all(|permission| held.contains(permission));
                 // Another role prepares the statement.
-                let id = prepare(&mut admin, text)?;
+                let id = admin.prepared_id(text)?;
                 for (path, reply) in send_in_every_way(&mut user, text, &id)? {
                     check(&reply, is_allowed)
                         .with_context(|| format!("{path} of {text} with {held:?} on {on}"))?;
@@ -162,7 +162,7 @@ fn a_change_of_rights_applies_at_once_on_every_node() -> Result<()> {
     let log_in = |address| Client::log_in(address, "u", "p");
     let mut users = cluster.addresses().into_iter().map(log_in).collect::<Result<Vec<_>>>()?;
     let select = "SELECT c FROM app.t WHERE k = 1";
-    let ids = users.iter_mut().map(|user| prepare(user, select)).collect::<Result<Vec<_>>>()?;
+    let ids = users.iter_mut().map(|user| user.prepared_id(select)).collect::<Result<Vec<_>>>()?;
     let resources = ["app.t", "ALL TABLES IN KEYSPACE app", "KEYSPACE app"];
     for (node, on) in cluster.nodes().iter().zip(resources) {
         let mut admin = node.client()?;
@@ -233,13 +233,6 @@ fn check(reply: &Reply, is_allowed: bool) -> Result<()> {
     let code = if let Reply::Refused(refusal) = reply { Some(refusal.code) } else { None };
     ensure!(code == (!is_allowed).then_some(UNAUTHORIZED), "allowed: {is_allowed}, got {reply:?}");
     Ok(())
-}
-
-fn prepare(client: &mut Client, text: &str) -> Result<Vec<u8>> {
-    match client.prepare(text)? {
-        Reply::Prepared(id) => Ok(id),
-        other => bail!("cannot prepare {text}: {other:?}"),
-    }
 }
 
 fn execute(client: &mut Client, id: &[u8], ask: &Ask<'_>) -> Result<Reply> {

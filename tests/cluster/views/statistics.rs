@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, ensure};
 use harness::commands::{succeed, succeed_on};
 use harness::cql::{Ask, Batch, BatchStatement, opcode};
 use harness::{Client, Cluster, Consistency, Reply, admin, place};
@@ -11,13 +11,6 @@ const TABLES: &[&str] = &[
     "CREATE TABLE app.t (k text, c int, v int, PRIMARY KEY (k, c)) WITH conflict = 'lww'",
     "CREATE TABLE app.u (k int PRIMARY KEY, v int)",
 ];
-
-fn prepare(client: &mut Client, statement: &str) -> Result<Vec<u8>> {
-    match client.prepare(statement)? {
-        Reply::Prepared(id) => Ok(id),
-        other => bail!("{other:?}"),
-    }
-}
 
 /// Executes a prepared statement without values at QUORUM.
 fn execute(client: &mut Client, id: &[u8]) -> Result<Reply> {
@@ -33,7 +26,7 @@ fn select(client: &mut Client, columns: &str, view: &str) -> Result<Vec<String>>
 fn send_requests(client: &mut Client, node: usize) -> Result<()> {
     let insert = |c| format!("INSERT INTO app.t (k, c, v) VALUES ('n{node}', {c}, {c})");
     (0..10).try_for_each(|c| client.run_at(&insert(c), Consistency::All))?;
-    let id = prepare(client, "SELECT v FROM app.t WHERE k = 'n0' AND c = 1")?;
+    let id = client.prepared_id("SELECT v FROM app.t WHERE k = 'n0' AND c = 1")?;
     for _ in 0..20 {
         ensure!(matches!(execute(client, &id)?, Reply::Rows(_)));
     }
@@ -45,7 +38,7 @@ fn send_requests(client: &mut Client, node: usize) -> Result<()> {
     client.rows(&format!("UPDATE u SET v = 1 WHERE k = {node} IF v = 5"))?;
     client.refusal("SELEKT 'private'")?;
     let delete = format!("DELETE FROM t WHERE k = 'gone' AND c = {node}");
-    let id = prepare(client, "DELETE FROM u WHERE k = 9")?;
+    let id = client.prepared_id("DELETE FROM u WHERE k = 9")?;
     let mut statements = vec![(BatchStatement::Text(&delete), Vec::new()); node + 1];
     statements.insert(node, (BatchStatement::Prepared(&id), Vec::new()));
     client.batch(&Batch { kind: 1, statements, level: Consistency::One, timestamp: None })?;

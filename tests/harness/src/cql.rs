@@ -217,6 +217,14 @@ impl Client {
         self.exchange(opcode::PREPARE, &body)
     }
 
+    /// Like [`Self::prepare`], but requires success and returns the statement's id.
+    pub fn prepared_id(&mut self, statement: &str) -> Result<Vec<u8>> {
+        match self.prepare(statement)? {
+            Reply::Prepared(id) => Ok(id),
+            other => bail!("cannot prepare {statement}: {other:?}"),
+        }
+    }
+
     /// Executes a BATCH request and returns the response, which may be an error.
     pub fn batch(&mut self, batch: &Batch<'_>) -> Result<Reply> {
         self.exchange(opcode::BATCH, &batch_body(batch))

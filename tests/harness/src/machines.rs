@@ -57,12 +57,12 @@ impl Machines {
                 holder.id()
             );
             machines.holders.insert(number, holder);
-            succeed(&mut enter(&machines.switch, &cable))?;
+            wait::output(&mut enter(&machines.switch, &cable), LIMIT)?;
             let address = format!(
                 "ip link set lo up && ip address add 10.0.0.{number}/24 dev eth0 && \
                  ip link set eth0 up"
             );
-            succeed(&mut enter(&machines.holders[&number], &address))?;
+            wait::output(&mut enter(&machines.holders[&number], &address), LIMIT)?;
         }
         Ok(machines)
     }
@@ -154,10 +154,4 @@ fn enter(holder: &Child, line: &str) -> Command {
     let mut command = Command::new("nsenter");
     command.args(["--target", &holder.id().to_string(), "--net", "--mount", "sh", "-c", line]);
     command
-}
-
-fn succeed(command: &mut Command) -> Result<()> {
-    let outcome = wait::run(command, LIMIT)?;
-    ensure!(outcome.status.success(), "{command:?}: {}", outcome.stderr);
-    Ok(())
 }

@@ -60,10 +60,13 @@ impl Python {
         if fs::read(&installed).ok().as_ref() != Some(&sources) {
             let wheels = place::scratch("wheels")?;
             let build = ["-m", "pip", "wheel", "--no-deps", "--wheel-dir"];
-            succeed(python.command("python").args(build).arg(wheels.path()).arg(project))?;
+            wait::output(
+                python.command("python").args(build).arg(wheels.path()).arg(project),
+                INSTALL_LIMIT,
+            )?;
             let wheel = fs::read_dir(wheels.path())?.next().context("pip has built no wheel")??;
             let install = ["-m", "pip", "install", "--no-deps", "--force-reinstall"];
-            succeed(python.command("python").args(install).arg(wheel.path()))?;
+            wait::output(python.command("python").args(install).arg(wheel.path()), INSTALL_LIMIT)?;
             fs::write(installed, sources)?;
         }
         Ok(python)
@@ -110,16 +113,12 @@ fn make(home: &Path, interpreter: &Path, package: &str) -> Result<()> {
     if home.exists() {
         fs::remove_dir_all(home)?; // Left by an interrupted run.
     }
-    succeed(Command::new("python3").args(["-m", "venv"]).arg(home))?;
-    succeed(
+    wait::output(Command::new("python3").args(["-m", "venv"]).arg(home), INSTALL_LIMIT)?;
+    wait::output(
         Command::new(interpreter)
             .args(["-m", "pip", "install", "--quiet"])
             .args(package.split(' ')),
-    )
-}
-
-fn succeed(command: &mut Command) -> Result<()> {
-    let outcome = wait::run(command, INSTALL_LIMIT)?;
-    ensure!(outcome.status.success(), "{command:?} failed: {}", outcome.stderr);
+        INSTALL_LIMIT,
+    )?;
     Ok(())
 }

@@ -4,7 +4,7 @@ use std::process::{Command, ExitStatus, Stdio};
 use std::thread;
 use std::time::{Duration, Instant, SystemTime};
 
-use anyhow::{Context as _, Error, Result, anyhow, bail};
+use anyhow::{Context as _, Error, Result, anyhow, bail, ensure};
 
 /// The usual polling interval, and the longest.
 const PAUSE: Duration = Duration::from_millis(20);
@@ -114,6 +114,13 @@ pub fn run(command: &mut Command, limit: Duration) -> Result<Outcome> {
     let (stdout, stderr) = (read(&stdout)?, read(&stderr)?);
     let status = ended.with_context(|| format!("stdout:\n{stdout}\nstderr:\n{stderr}"))?;
     Ok(Outcome { status, stdout, stderr })
+}
+
+/// Like [`run`], but requires success and returns the standard output.
+pub fn output(command: &mut Command, limit: Duration) -> Result<String> {
+    let Outcome { status, stdout, stderr } = run(command, limit)?;
+    ensure!(status.success(), "{command:?} ended with {status}:\n{stdout}\n{stderr}");
+    Ok(stdout)
 }
 
 /// Returns the error of a wait. Earlier probes may have seen a real fault, so the last probe's error

@@ -11,13 +11,13 @@ use harness::compose::{Compose, NODES};
 use harness::manual::examples;
 use harness::place::{self, Network};
 use harness::python::{DRIVER, Python};
-use harness::{admin, commands};
+use harness::{admin, commands, wait};
 
 use super::page::Reader;
 use super::published::start_test_container;
 use super::{agent, require_engine, wait_members};
 use crate::python_outages::LIBRARIES;
-use crate::readme::{here, printed};
+use crate::readme::here;
 
 /// So many carts are spread over all replica sets.
 const CARTS: usize = 30;
@@ -132,7 +132,7 @@ fn run_both(hosts: &str) -> Result<Shop> {
 
 fn run_readme(host: &str) -> Result<()> {
     let program = here("README.md", "python", host)?;
-    let output = printed(python("python")?.args(["-c", &program]), Duration::from_mins(1))?;
+    let output = wait::output(python("python")?.args(["-c", &program]), Duration::from_mins(1))?;
     ensure!(output == "['bread']\n", "README's program has printed {output:?}");
     Ok(())
 }

@@ -179,8 +179,7 @@ impl Sides {
         let timed = |command: &mut std::process::Command| -> Result<f64> {
             let home = self.importer.home.path();
             let before_s = used_s()?;
-            let outcome = wait::run(command.current_dir(home).env("HOME", home), LIMIT)?;
-            ensure!(outcome.status.success(), "{command:?}: {outcome:?}");
+            wait::output(command.current_dir(home).env("HOME", home), LIMIT)?;
             Ok(used_s()? - before_s)
         };
         let export = "COPY shop.orders TO 'orders.csv' WITH HEADER = true AND NULL = '<null>' \

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, ensure};
 use harness::changes::Consumer;
 use harness::cluster::{READY_LIMIT, settle};
 use harness::cql::code::UNPREPARED;
@@ -117,10 +117,7 @@ fn a_statement_keeps_its_id_from_the_second_release() -> Result<()> {
     let mut cluster = builder.start_app(&["CREATE TABLE app.t (k int PRIMARY KEY)"])?;
     let prepare = |client: &mut Client| {
         client.query("USE app")?;
-        match client.prepare("DELETE FROM app.t WHERE k = 0")? {
-            Reply::Prepared(id) => Ok(id),
-            other => bail!("{other:?}"),
-        }
+        client.prepared_id("DELETE FROM app.t WHERE k = 0")
     };
     let id = prepare(&mut cluster.node(0).client()?)?;
     restart_with(&mut cluster, 0, &place::binary()?)?;

@@ -9,7 +9,7 @@ use harness::{Client, Cluster};
 use types::Consistency::Quorum;
 use uuid::Uuid;
 
-use super::{batch, execute_body, prepare};
+use super::{batch, execute_body};
 use crate::security::shell::User;
 
 /// A bcrypt hash of `password`.
@@ -41,7 +41,7 @@ fn passwords_and_hashes_appear_nowhere() -> Result<()> {
     let import = format!("CREATE USER IF NOT EXISTS imported WITH HASHED PASSWORD '{HASH}'");
     for text in ACCEPTED.into_iter().chain([&*import]) {
         admin.run(text)?;
-        let id = prepare(&mut admin, text)?;
+        let id = admin.prepared_id(text)?;
         ensure!(admin.trace(opcode::EXECUTE, &execute_body(&id, &ask)?)?.1, "{text}");
     }
     Client::log_in(node.address(), "imported", "password")?;
