@@ -61,24 +61,25 @@ fn a_delete_beside_a_stand_in_finds_the_row_of_a_remote_replica() -> Result<()> 
     let builder = builder.set_on(2, "node.datacenter=south").set_on(3, "node.datacenter=south");
     let mut cluster = builder.keeping_replicas_stale().start()?;
     cluster.define(&SCHEMA[..2])?;
-    let fits = |k: &i32| cluster.replicas_of(&k.to_be_bytes()).is_ok_and(|it| !it.contains(&1));
-    let k = (0..100).find(fits).context("node 1 has every row")?;
-    cluster.node(0).kill()?;
-    cluster.node(1).kill()?;
+    let replicas = cluster.replicas_of(&0_i32.to_be_bytes())?;
+    let fallback = (0..4).find(|node| !replicas.contains(node)).context("all are replicas")?;
+    // The data centers have the nodes 0 and 1, and 2 and 3.
+    let [near, remote, lost] = [1, 2, 3].map(|bits| fallback ^ bits);
+    cluster.node(near).kill()?;
+    cluster.node(fallback).kill()?;
     cluster.wait_alive()?;
-    let insert = format!("INSERT INTO app.t (k, v) VALUES ({k}, 1)");
-    cluster.node(3).client()?.run_at(&insert, Consistency::Quorum)?;
-    cluster.node(3).kill()?;
-    cluster.node(0).start()?;
-    cluster.node(1).start()?;
+    let insert = "INSERT INTO app.t (k, v) VALUES (0, 1)";
+    cluster.node(remote).client()?.run_at(insert, Consistency::Quorum)?;
+    cluster.node(lost).kill()?;
+    cluster.node(near).start()?;
+    cluster.node(fallback).start()?;
     cluster.wait_ready()?;
     cluster.wait_alive()?;
 
-    // Node 1 stands in for node 3, and only node 2 has the row.
-    let mut client = cluster.node(0).client()?;
-    client.run_at(&format!("DELETE FROM app.t WHERE k = {k}"), Consistency::Quorum)?;
-    let select = format!("SELECT v FROM app.t WHERE k = {k}");
-    assert_eq!(client.rows_at(&select, Consistency::Quorum)?.count(), 0);
+    // The fallback node stands in for the lost one, and only the remote replica has the row.
+    let mut client = cluster.node(near).client()?;
+    client.run_at("DELETE FROM app.t WHERE k = 0", Consistency::Quorum)?;
+    assert_eq!(client.rows_at("SELECT v FROM app.t WHERE k = 0", Consistency::Quorum)?.count(), 0);
     cluster.finish()
 }
 
