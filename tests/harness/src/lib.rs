@@ -21,6 +21,7 @@
 
 pub mod address_map;
 pub mod admin;
+mod advice;
 pub mod browser;
 pub mod cassandra;
 pub mod changes;
@@ -55,6 +56,7 @@ mod transient;
 pub mod trend;
 pub mod wait;
 
+pub use advice::Advice;
 pub use cluster::{Cluster, Node};
 pub use cql::{Client, Refusal, Reply, Rows};
 pub use history::History;

@@ -9,7 +9,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 
 use super::{Cluster, Node};
 use crate::place::CQL_PORT;
-use crate::{admin, wait};
+use crate::{Advice, Consistency, admin, commands, wait};
 
 /// Deadline for moves to finish after the last fault.
 pub const MOVED_WITHIN: Duration = Duration::from_mins(1);
@@ -68,6 +68,35 @@ impl Cluster {
     /// Waits until the three replicas of every ring partition hold the same rows, byte for byte.
     pub fn wait_equal(&self) -> Result<()> {
         wait_equal_at(&self.running().map(Node::address).collect::<Vec<_>>(), 3, SETTLED_WITHIN)
+    }
+
+    /// Checks that every replica has exactly the `expected` rows of `select`, in any order. Every
+    /// table must have three replicas, or one on each running node.
+    pub fn expect_rows(
+        &self,
+        select: &str,
+        expected: impl IntoIterator<Item: ToString>,
+    ) -> Result<()> {
+        // The replicas are compared first, because the read would repair them.
+        let nodes: Vec<_> = self.running().map(Node::address).collect();
+        wait_equal_at(&nodes, nodes.len().min(3), SETTLED_WITHIN)?;
+        let mut expected: Vec<_> = expected.into_iter().map(|row| row.to_string()).collect();
+        expected.sort();
+        for node in self.running() {
+            let read = || node.client()?.rows_at(select, Consistency::All)?.shown();
+            let mut rows = settle("all replicas to serve", read)?;
+            rows.sort();
+            ensure!(rows == expected, "{} reads {rows:?}, not {expected:?}", node.address());
+        }
+        Ok(())
+    }
+
+    /// Waits until `starling status` on a node advises a command that begins with `start`, and
+    /// returns it for that node's machine.
+    pub fn advice(&self, node: usize, start: &str) -> Result<Advice> {
+        let address = self.nodes[node].address();
+        let find = || Advice::find(&commands::run_on(address, &["status"])?.stdout, start);
+        Ok(settle("the status to advise a command", find)?.on(address))
     }
 }
 
