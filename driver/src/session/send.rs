@@ -67,7 +67,8 @@ impl Planned {
     }
 
     async fn send_once(&self, session: &Session, place: &PagingState) -> PageResult {
-        let (theirs, place) = (&session.theirs, place.clone());
+        let theirs = &session.theirs;
+        let place = place.clone();
         let (page, text) = match self {
             Self::Text(it) => {
                 (theirs.query_single_page(it.clone(), (), place).await?, &*it.contents)

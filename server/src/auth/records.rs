@@ -69,14 +69,16 @@ mod tests {
 
     #[tokio::test]
     async fn only_a_read_that_ends_inside_a_record_requests_an_acknowledgement() {
-        let (mut sent, mut ends) = (Vec::new(), Vec::new());
+        let mut sent = Vec::new();
+        let mut ends = Vec::new();
         for len in [3_u16, 0, 300, 1] {
             sent.extend([23, 3, 3].into_iter().chain(len.to_be_bytes()));
             sent.extend(vec![7; len.into()]);
             ends.push(sent.len());
         }
         for step in 1..=sent.len() {
-            let (input, mut end) = (SocketInput::default(), 0);
+            let input = SocketInput::default();
+            let mut end = 0;
             let socket = Box::new(io::Cursor::new(sent.clone()));
             let mut reader = RecordReader::new(socket, input.clone());
             for piece in sent.chunks(step) {

@@ -199,7 +199,8 @@ impl Front {
 
 impl LivePeers for Cluster {
     fn live_peers(&self) -> BTreeMap<HostId, PeerMetadata> {
-        let (known, alive) = (self.peer_metadata(), self.alive());
+        let known = self.peer_metadata();
+        let alive = self.alive();
         alive.iter().filter_map(|host| Some((*host, *known.get(host)?))).collect()
     }
 }

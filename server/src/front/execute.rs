@@ -167,8 +167,9 @@ impl Front {
         }
     }
 
-    /// Proposes a change that the client can do without. Returns `None` if the seeds do not agree in
-    /// the time of a write, which is shorter than the timeouts of drivers.
+    /// Proposes a change that the client can do without. Returns `None` if the seeds do not agree
+    /// within `timeouts.write`. Its default of 2 s equals the Java driver's request timeout, so that
+    /// driver can time out first.
     async fn propose_briefly(
         &self,
         change: MetadataChange,

@@ -56,7 +56,8 @@ impl Shell {
 /// People get each name beside its address. Scripts get the names in a last column.
 fn layout(nodes: &[Row], is_for_people: bool) -> String {
     let Some(first) = nodes.first() else { return "the row has no replicas\n".to_owned() };
-    let (token, partition) = (text_of(first, "token"), text_of(first, "partition"));
+    let token = text_of(first, "token");
+    let partition = text_of(first, "partition");
     let names = if is_for_people { NodeNames::of(nodes) } else { NodeNames::default() };
     let has_names = nodes.iter().any(|node| value(node, "name").is_some());
     let name = (has_names && !is_for_people).then_some("name");
@@ -129,7 +130,9 @@ fn copy_block(nodes: &[&Row], names: &NodeNames) -> String {
 /// further.
 fn wrapped(indent: usize, text: &str) -> String {
     let text = harmless_lines(text).replace('\n', "\\n").replace('\t', "\\t");
-    let (mut lines, mut rest, mut margin) = (String::new(), text.as_str(), indent);
+    let mut lines = String::new();
+    let mut rest = text.as_str();
+    let mut margin = indent;
     while !rest.is_empty() {
         let end = match rest.char_indices().nth(WIDTH - margin) {
             Some((full, _)) => rest[..full].rfind(' ').map_or(full, |space| space + 1),

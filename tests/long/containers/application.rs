@@ -51,7 +51,8 @@ fn one_application_runs_everywhere_and_outlives_each_data_center() -> Result<()>
     reader.run("cd docker", "")?;
     reader.run("docker compose up --detach", "")?;
     wait_members(&compose, NODES.len())?;
-    let (north, south) = (&endpoints[0], &endpoints[3]);
+    let north = &endpoints[0];
+    let south = &endpoints[3];
     define_as_readme(north)?;
     let hosts = format!("{north},{south}");
     let mut shop = run_both(&hosts)?;

@@ -133,7 +133,7 @@ impl ReplicaPlan {
         StandInNames::of(ack_count, &self.targets.stand_ins, &self.snapshot)
     }
 
-    /// Whether the read before a write goes on without slow replicas, because there are stand-ins.
+    /// Whether the read before a write may skip slow replicas, because there are stand-ins.
     /// Remote ones do not weaken that read while the live replicas meet the level.
     pub(in crate::coord) fn relies_on_stand_ins(&self) -> bool {
         let lacks_replicas =
