@@ -3,6 +3,7 @@
 //! Each command sends its requests to a single node. The node responds with JSON, which `--json`
 //! prints unchanged.
 
+mod advice;
 mod agent;
 mod backup;
 mod cancel;

@@ -86,11 +86,11 @@ enum SecretCommandError {
     #[error("{} has {count} secrets: give a file from `starling secret new`", path.display())]
     NotOne { path: PathBuf, count: usize },
     #[error(
-        "{} is unchanged, because this step could cut nodes off: {why}\n`starling secure status` \
-         names the next step, and --force skips this check",
+        "{} is unchanged, because this step could cut nodes off: {why}\n`starling secure status \
+         --host {host}` names the next step, and --force skips this check",
         path.display()
     )]
-    Unsafe { path: PathBuf, why: String },
+    Unsafe { path: PathBuf, host: Host, why: String },
     #[error(transparent)]
     Access(#[from] AccessError),
     #[error(transparent)]
@@ -180,7 +180,7 @@ fn edit(
     if let Some(host) = host
         && let Some(why) = cut_off_by(host, Access::default().trusting(path, &before)?, &after)
     {
-        return Err(SecretCommandError::Unsafe { path: path.to_owned(), why });
+        return Err(SecretCommandError::Unsafe { path: path.to_owned(), host: host.clone(), why });
     }
     let text = after.to_text();
     // Long comments could bring the file over its limit.

@@ -125,7 +125,7 @@ impl Security {
             ),
             (Some(security), Some(Stage::Open)) if !security.is_insecure => bail!(
                 "this node belongs to a cluster that is not secured yet: pass --insecure with the \
-                 secret until you have run `starling secure`"
+                 secret until you have run `starling secure nodes`"
             ),
             _ => Ok(()),
         }

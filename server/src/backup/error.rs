@@ -96,7 +96,7 @@ pub enum BackupError {
     NoKey,
     #[error("{node} runs a release that cannot encrypt backups: upgrade it first")]
     CannotEncrypt { node: SocketAddr },
-    #[error("the key would reach {node} without TLS: run `starling secure` first")]
+    #[error("the key would reach {node} without TLS: run `starling secure nodes` first")]
     KeyInPlainText { node: SocketAddr },
     /// A node did not respond to a request for its files.
     #[error("{node}: {why}")]

@@ -12,6 +12,7 @@ use shell::common::host::{ADMIN_PORT, CQL_PORT};
 use ureq::http::{Response, StatusCode};
 use ureq::{Agent, Body};
 
+use super::advice::with_host;
 use super::agent::agent;
 use super::{AdminArgs, DEFAULT_HOST};
 
@@ -29,10 +30,10 @@ const BODY_BYTES_MAX: u64 = 64 << 20;
 pub(crate) enum AdminError {
     #[error("cannot reach {node}: {why}")]
     Unreachable { node: String, why: String },
-    #[error("{node}: {message}")]
+    #[error("{node}: {}", with_host(message, node))]
     Refused { node: String, message: String },
     /// The node is temporarily unavailable (HTTP 503 or 429).
-    #[error("{node}: {message}")]
+    #[error("{node}: {}", with_host(message, node))]
     Busy { node: String, message: String },
     #[error("invalid response from {node}: {why}")]
     Malformed { node: String, why: String },

@@ -45,7 +45,7 @@ pub(super) fn next_step(members: &[Keys<'_>]) -> Option<String> {
 fn step_towards(members: &[Keys<'_>], new: &String) -> Option<String> {
     if let Some(nodes) = addresses(members, |it| !it.secrets.contains(new)) {
         return Some(format!(
-            "the secret {new} is missing on {nodes}: run `starling secret add` with it there"
+            "the secret {new} is missing on {nodes}: run `starling secret add FILE` with it there"
         ));
     }
     if let Some(nodes) = addresses(members, |it| it.secrets.first() != Some(new)) {
@@ -88,8 +88,8 @@ mod tests {
         let keys =
             |address: &str, secrets| Keys { address: address.into(), secrets, new: &[], old: &[] };
         let expected = "the secret files do not say whether 0b is new or old. If it is new: the \
-                        secret 0b is missing on x: run `starling secret add` with it there. If it \
-                        is old: run `starling secret remove 0b` on z";
+                        secret 0b is missing on x: run `starling secret add FILE` with it there. \
+                        If it is old: run `starling secret remove 0b` on z";
         assert_eq!(next_step(&[keys("x", &one[..]), keys("z", &both[..])]).unwrap(), expected);
     }
 
@@ -108,7 +108,8 @@ mod tests {
                     old: marks(2),
                 }
             };
-            let commands = ["add`".to_owned(), format!("use {new}`"), format!("remove {old}`")];
+            let commands =
+                ["add FILE`".to_owned(), format!("use {new}`"), format!("remove {old}`")];
             for (step, command) in commands.iter().enumerate() {
                 for (second, behind) in [(step + 1, "on z"), (step, "on y, z")] {
                     let members = [keys("x", step + 1), keys("y", second), keys("z", step)];

@@ -5,9 +5,10 @@ use security::SecretFile;
 use serde_json::json;
 use shell::Exit;
 use shell::common::access::Access;
-use shell::common::host::Host;
+use shell::common::host::{ADMIN_PORT, Host};
 use shell::common::print::{Table, harmless_lines};
 
+use super::advice::with_host;
 use super::http::Answer;
 use super::rotation::{self, Keys};
 use super::{AdminArgs, ended};
@@ -61,6 +62,7 @@ pub fn secure(args: &SecureArgs) -> Exit {
             })
         }
     };
+    let show = |report| with_host(&show(report), &admin.host.at(ADMIN_PORT));
     ended(answer.and_then(|answer| answer.text(admin, show)))
 }
 

@@ -6,9 +6,11 @@ use std::fmt::Write as _;
 use api::{MemberStatus, Status};
 use chrono::DateTime;
 use shell::Exit;
+use shell::common::host::ADMIN_PORT;
 use shell::common::print::{Table, harmless_lines, percentage, wrapped};
 use shell::common::screen::Screen;
 
+use super::advice::with_host;
 use super::http::Answer;
 use super::{NodeArgs, ended};
 
@@ -33,7 +35,11 @@ pub fn status(args: &StatusArgs) -> Exit {
     }
     let answer = Answer::get(&admin, "/api/status").and_then(Answer::read_as::<Status>);
     match answer {
-        Ok((status, json)) => {
+        Ok((mut status, json)) => {
+            let lines = status.problems.iter_mut().chain(&mut status.moves);
+            for line in lines.chain(&mut status.advice).chain([&mut status.reason]) {
+                *line = with_host(line, &admin.host.at(ADMIN_PORT));
+            }
             let is_well = is_well(&status);
             let text = match Screen::detect().report_width() {
                 _ if admin.json => json,

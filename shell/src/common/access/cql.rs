@@ -39,9 +39,9 @@ impl Access {
             access = match connected {
                 Ok(session) => return Ok((session, access)),
                 Err(error) if is_about_login(&error) => {
-                    access.after_login_demand(hosts)?.ok_or_else(|| access.explain(error))?
+                    access.after_login_demand(hosts)?.ok_or_else(|| access.explain(error, hosts))?
                 }
-                Err(error) => return Err(access.explain(error)),
+                Err(error) => return Err(access.explain(error, hosts)),
             };
         }
     }
@@ -69,12 +69,13 @@ impl Access {
         }
     }
 
-    fn explain(&self, error: ConnectError) -> AccessError {
+    fn explain(&self, error: ConnectError, hosts: &[String]) -> AccessError {
+        let host = hosts.first().and_then(|it| it.rsplit_once(':')).map_or("HOST", |it| it.0);
         let hint = match (&error, &self.secret) {
             (ConnectError::Tls { failure, .. }, _) => self.tls_hint(failure),
             (_, Some(file)) if is_about_login(&error) && self.role.is_none() => format!(
                 ". The password was derived from {}. If it has been changed, give -u {ADMIN}, or \
-                 run `starling secure reset-admin`",
+                 run `starling secure reset-admin --host {host}`",
                 file.path().display()
             ),
             _ => String::new(),

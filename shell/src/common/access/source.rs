@@ -77,6 +77,8 @@ impl AccessError {
     /// Returns the message with the options of the source in place of those of the target.
     pub fn for_source(&self) -> String {
         let text = self.to_string().replace(" --", " --from-").replace(" -u ", " --from-user ");
+        // `--host` belongs to another command, which the message advises.
+        let text = text.replace("--from-host", "--host");
         text.replace(super::PASSWORD_VARIABLE, PASSWORD_VARIABLE)
     }
 }
