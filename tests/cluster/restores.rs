@@ -95,6 +95,13 @@ fn the_manual_undoes_a_delete_an_update_and_a_truncate_in_every_mode() -> Result
         operator.script(&cluster, &restore)?;
         assert_eq!(rows()?, ["alice | 1", "bob | 2", "dave | 4"], "{create}");
     }
+
+    let service = &examples::code("docs/how-to/undo.md", "ini")?[0];
+    let (_, take) = service.split_once("ExecStart=/usr/bin/").context("no command")?;
+    operator.script(&cluster, &take.replace("s3://backups", "file://$PWD"))?;
+    cluster.define(&["TRUNCATE app.carts"])?;
+    operator.run(&cluster, "restore --from file://HOME/recent --table app.carts", 0)?;
+    assert_eq!(rows()?, ["alice | 1", "bob | 2", "dave | 4"]);
     cluster.finish()
 }
 
@@ -217,8 +224,7 @@ fn failed_and_complete_backups_and_restores_are_in_the_events_and_metrics() -> R
     let failing = "backup --to file://HOME/no/such";
     operator.run(&cluster, failing, 1)?;
     cluster.kill_all()?;
-    cluster.start_all()?;
-    cluster.wait_ready()?;
+    cluster.bring_up_all()?;
     assert_eq!(ages()?, (true, false));
     operator.run(&cluster, failing, 1)?;
     operator.run(&cluster, "backup --to URL", 0)?;
