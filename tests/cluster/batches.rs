@@ -163,8 +163,7 @@ fn the_python_driver_sends_batches() -> Result<()> {
 fn a_batch_log_without_a_second_node_fails_as_a_transient_error() -> Result<()> {
     let mut cluster = Cluster::builder("batch-log-alone").nodes(2).seeds(1).start()?;
     cluster.define_app(1, &["CREATE TABLE app.t (k int PRIMARY KEY) WITH conflict = 'lww'"])?;
-    cluster.node(1).kill()?;
-    cluster.wait_alive()?;
+    cluster.take_down(1)?;
     let mut client = cluster.node(0).client()?;
     let inserts = (0..50).map(|k| format!("INSERT INTO app.t (k) VALUES ({k});"));
     let local: String = inserts.filter(|insert| client.run(insert).is_ok()).collect();

@@ -38,8 +38,7 @@ fn assert_unavailable(
 #[test]
 fn with_one_of_three_down_quorum_works_and_all_is_unavailable() -> Result<()> {
     let mut cluster = Cluster::builder("one-dead").start_app(TABLE)?;
-    cluster.node(2).kill()?;
-    cluster.wait_alive()?;
+    cluster.take_down(2)?;
     let mut key = 0;
     for node in 0..2 {
         let mut client = cluster.node(node).client()?;
@@ -77,16 +76,13 @@ fn with_two_of_three_down_quorum_is_unavailable_and_one_works() -> Result<()> {
 fn quorum_reads_see_quorum_writes_through_every_coordinator_with_any_node_down() -> Result<()> {
     const ROWS: i32 = 200;
     let mut cluster = Cluster::builder("overlap").keeping_replicas_stale().start_app(TABLE)?;
-    cluster.node(2).kill()?;
-    cluster.wait_alive()?;
+    cluster.take_down(2)?;
     let mut client = cluster.node(0).client()?;
     (0..ROWS).try_for_each(|key| write(&mut client, key, Consistency::Quorum))?;
-    cluster.node(2).start()?;
-    cluster.wait_ready()?;
+    cluster.bring_up(2)?;
     cluster.wait_alive()?;
     for away in 0..3 {
-        cluster.node(away).kill()?;
-        cluster.wait_alive()?;
+        cluster.take_down(away)?;
         for node in (0..3).filter(|node| *node != away) {
             let mut client = cluster.node(node).client()?;
             for key in 0..ROWS {
@@ -94,8 +90,7 @@ fn quorum_reads_see_quorum_writes_through_every_coordinator_with_any_node_down()
                 assert_eq!(values, [format!("v{key}")], "node {node}, without {away}");
             }
         }
-        cluster.node(away).start()?;
-        cluster.wait_ready()?;
+        cluster.bring_up(away)?;
         cluster.wait_alive()?;
     }
     cluster.finish()
@@ -104,8 +99,7 @@ fn quorum_reads_see_quorum_writes_through_every_coordinator_with_any_node_down()
 #[test]
 fn the_level_of_a_statement_overrides_that_of_the_request() -> Result<()> {
     let mut cluster = Cluster::builder("override").start_app(TABLE)?;
-    cluster.node(2).kill()?;
-    cluster.wait_alive()?;
+    cluster.take_down(2)?;
     let mut client = cluster.node(0).client()?;
     let insert = "INSERT INTO app.t (k, v) VALUES (1, 'v1') USING CONSISTENCY";
     client.run_at(&format!("{insert} ONE"), Consistency::All)?;

@@ -112,10 +112,8 @@ fn disturb(cluster: &mut Cluster) -> Result<()> {
     client.run("CREATE TABLE app.gone (k int PRIMARY KEY)")?;
     client.run("CREATE TABLE app.stays (k int PRIMARY KEY, v text)")?;
     client.run("DROP TABLE app.gone")?;
-    cluster.node(2).kill()?;
-    cluster.wait_alive()?;
-    cluster.node(2).start()?;
-    cluster.wait_ready()
+    cluster.take_down(2)?;
+    cluster.bring_up(2)
 }
 
 #[test]

@@ -7,7 +7,7 @@ mod materialized_views;
 mod vectors;
 
 use anyhow::{Result, ensure};
-use harness::cluster::settle;
+use harness::cluster::{settle, settle_at};
 use harness::{Client, Cluster, admin};
 
 const UNREPLICATED: &str =
@@ -30,11 +30,7 @@ fn wait_entries(client: &mut Client, index: &str, count: i64) -> Result<()> {
         "SELECT entry_count FROM system_views.indexes \
          WHERE keyspace_name = 'app' AND index_name = '{index}'"
     );
-    settle("the entries of the index", || {
-        let found = client.rows(&select)?.integer_at(0, 0)?;
-        ensure!(found == count, "{index} has {found} entries instead of {count}");
-        Ok(())
-    })
+    settle_at("the entries of the index", count, || client.rows(&select)?.integer_at(0, 0))
 }
 
 /// Returns the number of searches that the indexes of the running nodes have served.

@@ -52,19 +52,6 @@ pub(crate) fn read_requests(
     Ok(client.rows(&select)?.texts("activity")?.iter().filter_map(node).collect())
 }
 
-fn all_pages(client: &mut Client, select: &str, page_rows: i32) -> Result<Vec<String>> {
-    let (mut rows, mut state) = (Vec::new(), None::<Vec<u8>>);
-    loop {
-        let ask = Ask { page_rows: Some(page_rows), ..Ask::at(Consistency::Quorum) };
-        let page = client.rows_asked(select, &Ask { paging_state: state.as_deref(), ..ask })?;
-        rows.extend(page.shown()?);
-        state = page.paging_state;
-        if state.is_none() {
-            return Ok(rows);
-        }
-    }
-}
-
 #[test]
 fn each_node_gets_one_request_in_a_cluster_larger_than_the_replication_factor() -> Result<()> {
     let cluster = Cluster::builder("many-keys-requests").nodes(5).start_app(&[])?;
@@ -115,11 +102,11 @@ fn pages_and_limits_return_the_rows_of_the_single_keys() -> Result<()> {
         ] {
             let (select, mut wanted) = (select.replace("MODE", mode), Vec::new());
             for k in 0..KEYS {
-                wanted.extend(all_pages(&mut client, &with_key(&select, k), 100)?);
+                wanted.extend(client.shown_in_pages(&with_key(&select, k), 100)?);
             }
             for (page_rows, limit) in [(1, 99), (4, 9), (100, 99)] {
                 let limited = format!("{} LIMIT {limit}", with_keys(&select, 200));
-                let found = all_pages(&mut client, &limited, page_rows)?;
+                let found = client.shown_in_pages(&limited, page_rows)?;
                 assert_eq!(
                     found,
                     wanted[..wanted.len().min(limit)],
@@ -139,14 +126,12 @@ fn with_key(statement: &str, key: usize) -> String {
 fn every_stale_key_is_fetched_in_one_request_and_repaired() -> Result<()> {
     let mut cluster = Cluster::builder("many-keys-stale").keeping_replicas_stale().start_app(&[])?;
     MODES.iter().try_for_each(|mode| fill(&cluster, mode, 1))?;
-    cluster.node(2).kill()?;
-    cluster.wait_alive()?;
+    cluster.take_down(2)?;
     for mode in MODES {
         let delete = with_keys(&format!("DELETE FROM app.{mode} WHERE KEYS AND c < 2"), KEYS);
         cluster.nodes()[0].client()?.run_at(&delete, Consistency::Quorum)?;
     }
-    cluster.node(2).start()?;
-    cluster.wait_ready()?;
+    cluster.bring_up(2)?;
     cluster.wait_alive()?;
     let mut client = cluster.nodes()[2].client()?;
     for mode in MODES {

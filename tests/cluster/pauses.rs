@@ -61,10 +61,7 @@ fn only_a_sole_member_spares_its_idle_connections() -> Result<()> {
     ensure!(partial.refusal_or_end()?.is_none(), "half a request has got a response");
 
     cluster.node(1).start()?;
-    settle("the join", || {
-        ensure!(cluster.nodes()[0].log()?.contains("has joined"));
-        Ok(())
-    })?;
+    cluster.nodes()[0].wait_logged("has joined")?;
     pause(&mut cluster)?;
     cluster.node(0).resume()?;
     ensure!(idle[0].refusal_or_end()?.is_none(), "an idle connection has got a response");

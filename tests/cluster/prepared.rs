@@ -102,7 +102,7 @@ fn the_python_driver_sees_the_current_columns_after_schema_changes() -> Result<(
 
 #[test]
 fn use_changes_the_id_of_a_statement_only_if_a_table_name_is_unqualified() -> Result<()> {
-    let builder = Cluster::builder("prepared-ids").nodes(1).seeds(0).set("cluster.nodes_min=1");
+    let builder = Cluster::builder("prepared-ids").nodes(1).seeds(0);
     let cluster = builder.start()?;
     let keyspace = KEYSPACE.replace('3', "1");
     let other = |statement: &str| statement.replace("app", "other");

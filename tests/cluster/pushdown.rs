@@ -59,8 +59,7 @@ fn a_stale_replica_does_not_decide_which_rows_match() -> Result<()> {
     let builder = Cluster::builder("pushdown-stale").nodes(4);
     let mut cluster = builder.keeping_replicas_stale().start_app(&[])?;
     MODES.iter().try_for_each(|mode| fill(&cluster, mode, 40, 1))?;
-    cluster.node(3).kill()?;
-    cluster.wait_alive()?;
+    cluster.take_down(3)?;
     let mut client = cluster.nodes()[0].client()?;
     for mode in MODES {
         for i in (0..40).filter(|i| i % 10 > 0) {
@@ -70,8 +69,7 @@ fn a_stale_replica_does_not_decide_which_rows_match() -> Result<()> {
             client.run(&format!("INSERT INTO app.{mode} (p, c, n) VALUES ({i}, {i}, {i})"))?;
         }
     }
-    cluster.node(3).start()?;
-    cluster.wait_ready()?;
+    cluster.bring_up(3)?;
     cluster.wait_alive()?;
     // A read repairs the rows, so each table starts with another query. The stale node comes first.
     let queries: [(&str, &[&str]); 3] = [

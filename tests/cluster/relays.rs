@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use harness::cluster::settle;
 use harness::proxy::Condition;
-use harness::{Cluster, Consistency, admin};
+use harness::{Cluster, Consistency};
 
 const RELAYED: &str = "starling_relayed_copies_total";
 const RESENT: &str = "starling_relay_resends_total";
@@ -44,13 +44,7 @@ fn a_write_crosses_the_link_once_and_hints_stay_per_replica() -> Result<()> {
     for key in 0..WRITES {
         client.run_at(&insert(key), Consistency::EachQuorum)?;
     }
-    settle("one hint for each write", || {
-        let pending =
-            cluster.running().map(|it| admin::gauge(it.address(), "starling_hints_pending"));
-        let pending = pending.sum::<Result<u64>>()?;
-        ensure!(pending == WRITES, "{pending} hints");
-        Ok(())
-    })?;
+    cluster.wait_total("starling_hints_pending", WRITES..=WRITES)?;
     cluster.finish()
 }
 
@@ -83,7 +77,7 @@ fn padded(statement: &str) -> String {
 /// Starts node 0 in one data center and [`WEST`] in another. Every node has every row.
 fn two_data_centers(name: &str) -> Result<Cluster> {
     let builder = Cluster::builder(name).nodes(4).seeds(1).behind_proxies();
-    let builder = builder.set("cluster.nodes_min=4").set("cluster.partitions=16");
+    let builder = builder.set("cluster.partitions=16");
     // The tests count copies by their bytes.
     let builder = builder.set("internode.compression=none");
     let builder = WEST.iter().fold(builder, |it, node| it.set_on(*node, "node.datacenter=west"));

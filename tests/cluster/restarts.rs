@@ -20,8 +20,7 @@ fn imported_rows_survive_a_kill_of_all_nodes_and_are_exported_again() -> Result<
     let [first, second] = [0, 1].map(|node| cluster.addresses()[node]);
     succeed_on(first, &["shell", "-e", &format!("COPY app.t FROM '{}'", source.display())])?;
     cluster.kill_all()?;
-    cluster.start_all()?;
-    cluster.wait_ready()?;
+    cluster.bring_up_all()?;
     cluster.wait_alive()?;
     succeed_on(second, &["shell", "-e", &format!("COPY app.t TO '{}'", export.display())])?;
     assert_eq!(std::fs::read_to_string(export)?.lines().collect::<Vec<_>>(), rows);

@@ -130,15 +130,13 @@ fn truncate_is_refused_while_a_node_is_down_and_changes_nothing() -> Result<()> 
     let mut cluster = Cluster::builder("truncate-down").start_app(TABLE)?;
     let mut client = cluster.node(0).client()?;
     client.run("INSERT INTO app.t (k, v) VALUES (1, 'kept')")?;
-    cluster.node(2).kill()?;
-    cluster.wait_alive()?;
+    cluster.take_down(2)?;
     let refusal = client.refusal("TRUNCATE app.t")?;
     assert_eq!((refusal.code, refusal.counts), (UNAVAILABLE, Some((3, 2))), "{refusal:?}");
     let down = cluster.addresses()[2];
     assert_eq!(refusal.message, format!("TRUNCATE needs every node; down: {down}"));
     assert_eq!(client.rows("SELECT v FROM app.t WHERE k = 1")?.texts("v")?, ["kept"]);
-    cluster.node(2).start()?;
-    cluster.wait_ready()?;
+    cluster.bring_up(2)?;
     settle("the node to be alive again", || client.run("TRUNCATE app.t"))?;
     assert_eq!(client.rows("SELECT v FROM app.t WHERE k = 1")?.count(), 0);
     cluster.finish()

@@ -37,11 +37,8 @@ fn a_table_refuses_a_backup_from_before_its_purge_even_after_its_wait_is_raised(
     succeed_on(address, &["backup", &old])?;
     for metric in ["starling_purge_waiting", "starling_purged_rows_total"] {
         cluster.advance_clocks(WAIT)?;
-        settle(metric, || {
-            // Three tables have a row that waits, and then three replicas purge one of them.
-            ensure!(cluster.total(metric)? == 3);
-            Ok(())
-        })?;
+        // Three tables have a row that waits, and then three replicas purge one of them.
+        cluster.wait_total(metric, 3..=3)?;
     }
 
     cluster.define(&["ALTER TABLE app.short WITH gc_grace_seconds = 86400"])?;

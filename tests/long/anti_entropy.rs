@@ -152,17 +152,10 @@ fn missed_rows_arrive_without_a_scan_after_a_kill_of_all_nodes() -> Result<()> {
     let mut cluster =
         builder.set("testing.forget_hints=true").listed(&["testing.forget_hints"]).start()?;
     define(&cluster)?;
-    let wait_for = |cluster: &Cluster, metric: &str, least: u64| {
-        settle(metric, || {
-            let total = cluster.total(metric)?;
-            ensure!(total >= least, "only {total}");
-            Ok(())
-        })
-    };
     // The nodes store their trust meanwhile.
     let four_rounds = |cluster: &Cluster| {
         let metric = "starling_repair_rounds_total";
-        wait_for(cluster, metric, cluster.total(metric)? + 3 * 4)
+        cluster.wait_total(metric, cluster.total(metric)? + 3 * 4..)
     };
     load(cluster.addresses()[0], 5_000)?;
     four_rounds(&cluster)?;
@@ -170,9 +163,8 @@ fn missed_rows_arrive_without_a_scan_after_a_kill_of_all_nodes() -> Result<()> {
     load(cluster.addresses()[0], 500)?;
     cluster.node(0).kill()?;
     cluster.node(1).kill()?;
-    cluster.start_all()?;
-    cluster.wait_ready()?;
-    wait_for(&cluster, "starling_repair_rows_sent_total", 500)?;
+    cluster.bring_up_all()?;
+    cluster.wait_total("starling_repair_rows_sent_total", 500..)?;
     four_rounds(&cluster)?;
     let scanned = cluster.total("starling_store_rows_read_total")?;
     ensure!(scanned < 1_000, "{scanned} rows were scanned");
@@ -248,8 +240,7 @@ fn a_node_that_lost_its_rows_is_filled_behind_its_fence() -> Result<()> {
     cluster.node(2).stop()?;
     // Remove the rows but keep the identity, so the node still owns its ring partitions.
     fs::remove_dir_all(cluster.nodes()[2].data_dir().join("rows"))?;
-    cluster.node(2).start()?;
-    cluster.wait_ready()?;
+    cluster.bring_up(2)?;
     let filled = cluster.addresses()[2];
     ensure!(admin::api(filled, "status")?["fenced"] == false, "the node is ready but still fenced");
     ensure!(fences_lowered(&cluster)? == 1, "the node must have been fenced once");
@@ -259,8 +250,7 @@ fn a_node_that_lost_its_rows_is_filled_behind_its_fence() -> Result<()> {
     ensure!(rows.integer_at(0, 0)? == 5_000, "{rows:?}");
     // A restart changes nothing.
     cluster.node(2).stop()?;
-    cluster.node(2).start()?;
-    cluster.wait_ready()?;
+    cluster.bring_up(2)?;
     ensure!(fences_lowered(&cluster)? == 1, "a restart must not fence the node");
     cluster.finish()
 }
@@ -274,15 +264,13 @@ fn a_node_whose_data_was_rolled_back_is_filled_behind_its_fence() -> Result<()> 
     cluster.wait_equal()?;
     cluster.node(2).stop()?;
     cluster.node(2).back_up()?;
-    cluster.node(2).start()?;
-    cluster.wait_ready()?;
+    cluster.bring_up(2)?;
     // The node stamps new siblings and new rows that are not in its backup.
     load(cluster.addresses()[2], 2_000)?;
     cluster.wait_equal()?;
     cluster.node(2).stop()?;
     cluster.node(2).go_back()?;
-    cluster.node(2).start()?;
-    cluster.wait_ready()?;
+    cluster.bring_up(2)?;
     ensure!(fences_lowered(&cluster)? == 1, "the node must have been fenced once");
     // Writes that the node stamps now must not replace any existing version.
     load(cluster.addresses()[2], 1_000)?;

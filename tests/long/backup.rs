@@ -416,8 +416,7 @@ fn a_backup_on_a_full_disk_names_the_location_and_does_not_look_complete() -> Re
             return cluster.finish();
         }
     };
-    cluster.start_all()?;
-    cluster.wait_ready()?;
+    cluster.bring_up_all()?;
     cluster.define(DEFINITIONS)?;
     let mut client = cluster.nodes()[0].client()?;
     WRITTEN.iter().try_for_each(|statement| client.run(statement))?;

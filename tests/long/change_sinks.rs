@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::os::unix::process::CommandExt as _;
-use std::process::{Child, Command};
+use std::process::Command;
 use std::time::Duration;
 use std::{fs, thread};
 
@@ -10,7 +10,7 @@ use anyhow::{Context as _, Result, ensure};
 use harness::commands::command_on;
 use harness::manual::examples;
 use harness::python::{self, Python};
-use harness::{Cluster, TestRng, place, prompt, wait};
+use harness::{Cluster, Process, TestRng, place, prompt, wait};
 use rustix::process::{Pid, Signal, kill_process_group};
 use serde_json::Value;
 
@@ -21,9 +21,6 @@ const ROWS_PER_WRITE: usize = 20;
 /// Keeps its batch in memory for a while. It dies with it if the file `signal` names a signal.
 const SINK: &str = "lines=$(cat); sleep 0.2; if [ -s signal ]; then kill -s $(cat signal) 0; fi; \
                     printf '%s\\n' \"$lines\" >> exec.jsonl";
-
-/// A process that does not outlive a failed test.
-struct Follower(Child);
 
 #[test]
 fn interrupts_and_kills_of_either_side_lose_no_event() -> Result<()> {
@@ -47,7 +44,7 @@ fn interrupts_and_kills_of_either_side_lose_no_event() -> Result<()> {
     let signals = [("INT", Signal::INT), ("TERM", Signal::TERM), ("KILL", Signal::KILL)];
     for _ in 0..INTERRUPTIONS {
         write()?;
-        let start = |output| anyhow::Ok(Follower(command(output)?.spawn()?));
+        let start = |output| anyhow::Ok(Process(command(output)?.spawn()?));
         let (mut file, mut exec) = (start(outputs[0])?, start(outputs[1])?);
         // The position is stored after about a second.
         for _ in 0..rng.below(30) {
@@ -55,14 +52,14 @@ fn interrupts_and_kills_of_either_side_lose_no_event() -> Result<()> {
             thread::sleep(Duration::from_millis(50));
         }
         let &(name, signal) = rng.of_these(&signals);
-        file.interrupt(signal)?;
+        interrupt(&mut file, signal)?;
         if rng.below(3) == 0 {
             fs::write(home.path().join("signal"), name)?;
             write()?;
-            assert_eq!(exec.status()?, Some(1));
+            assert_eq!(exec.wait_end(LIMIT)?.code(), Some(1));
             fs::remove_file(home.path().join("signal"))?;
         } else {
-            exec.interrupt(signal)?;
+            interrupt(&mut exec, signal)?;
         }
     }
     for output in outputs {
@@ -100,23 +97,9 @@ fn flink_ends_with_the_content_of_the_table() -> Result<()> {
     cluster.finish()
 }
 
-impl Follower {
-    /// Signals the process group, as a terminal does.
-    fn interrupt(&mut self, signal: Signal) -> Result<()> {
-        ensure!(self.0.try_wait()?.is_none(), "the command has ended by itself");
-        kill_process_group(Pid::from_child(&self.0), signal)?;
-        self.status().map(drop)
-    }
-
-    fn status(&mut self) -> Result<Option<i32>> {
-        Ok(wait::until("the command to end", LIMIT, || Ok(self.0.try_wait()?))?.code())
-    }
-}
-
-impl Drop for Follower {
-    fn drop(&mut self) {
-        if let Err(error) = self.0.kill().and_then(|()| self.0.wait()) {
-            eprintln!("starling changes may still run: {error}");
-        }
-    }
+/// Signals the process group, as a terminal does.
+fn interrupt(process: &mut Process, signal: Signal) -> Result<()> {
+    ensure!(process.try_wait()?.is_none(), "the command has ended by itself");
+    kill_process_group(Pid::from_child(process), signal)?;
+    process.wait_end(LIMIT).map(drop)
 }

@@ -94,8 +94,7 @@ fn disturb(cluster: &mut Cluster, load: &Load, directory: &Path) -> Result<()> {
     let kill = |cluster: &mut Cluster, node| {
         cluster.node(node).kill()?;
         load.wait_share()?;
-        cluster.node(node).start()?;
-        cluster.wait_ready()
+        cluster.bring_up(node)
     };
     load.wait_share()?;
     kill(cluster, 0)?;

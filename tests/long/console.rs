@@ -101,8 +101,7 @@ fn a_terminal_shows_what_dead_nodes_mean_and_the_exit_says_that_something_is_wro
     let text = String::from_utf8_lossy(&ill.stdout);
     ensure!(text.contains("1 of 3 nodes is down") && text.contains("ALL fails"), "{text}");
     ensure!(starling(node, &["status", "--ready"])?.status.success(), "it must stay ready");
-    cluster.node(2).start()?;
-    cluster.wait_ready()?;
+    cluster.bring_up(2)?;
     let log = cluster.node(0).log()?;
     ensure!(log.matches("ready: clients connect to").count() == 1, "it was ready all along: {log}");
     cluster.finish()

@@ -14,7 +14,7 @@ use anyhow::{Context as _, Result, ensure};
 use harness::cql::{Ask, Client};
 use harness::python::{self, Python};
 use harness::wait::{self, Outcome};
-use harness::{Cluster, Reply, place};
+use harness::{Cluster, place};
 use types::Consistency;
 
 /// Timeout of a script.
@@ -236,14 +236,8 @@ fn row(n: u32) -> (String, String) {
 fn read_all(node: IpAddr) -> Result<BTreeMap<i32, String>> {
     let mut client = Client::connect(node)?;
     let statement = "SELECT id, name, big, flag, raw, tags FROM app.rows";
-    let (mut found, mut state) = (BTreeMap::new(), None::<Vec<u8>>);
-    loop {
-        let ask = Ask {
-            page_rows: Some(1_000),
-            paging_state: state.as_deref(),
-            ..Ask::at(Consistency::Quorum)
-        };
-        let Reply::Rows(rows) = client.ask(statement, &ask)? else { anyhow::bail!("no rows") };
+    let mut found = BTreeMap::new();
+    client.for_each_page(statement, &Ask::paged(Consistency::Quorum, 1_000), |rows| {
         for at in 0..rows.count() {
             let big = i64::from_be_bytes(rows.bytes(at, "big")?.try_into()?);
             let flag = rows.bytes(at, "flag")? == [1];
@@ -252,11 +246,9 @@ fn read_all(node: IpAddr) -> Result<BTreeMap<i32, String>> {
             let shown = format!("{id} {} {big} {flag} {raw} {tags}", rows.text(at, "name")?);
             ensure!(found.insert(id, shown).is_none(), "row {id} comes twice");
         }
-        match rows.paging_state {
-            Some(next) => state = Some(next),
-            None => return Ok(found),
-        }
-    }
+        Ok(())
+    })?;
+    Ok(found)
 }
 
 fn lines(path: &str) -> Result<Vec<String>> {

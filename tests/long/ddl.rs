@@ -60,8 +60,7 @@ fn kill_in_turn(cluster: &mut Cluster) -> Result<()> {
         thread::sleep(PHASE);
         cluster.node(seed).kill()?;
         thread::sleep(PHASE);
-        cluster.node(seed).start()?;
-        cluster.wait_ready()?;
+        cluster.bring_up(seed)?;
     }
     thread::sleep(PHASE);
     Ok(())
@@ -182,8 +181,7 @@ fn without_a_majority_of_seeds_data_is_served_and_the_schema_cannot_change() -> 
     let rows = client.rows_at("SELECT v FROM app.t WHERE k = 1", Consistency::One)?;
     assert_eq!(rows.texts("v")?, ["x"]);
 
-    cluster.node(1).start()?;
-    cluster.wait_ready()?;
+    cluster.bring_up(1)?;
     cluster.define(&["CREATE TABLE app.u (k int PRIMARY KEY)"])?;
     cluster.finish()
 }

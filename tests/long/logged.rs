@@ -104,8 +104,7 @@ fn a_batch_is_whole_soon_after_its_coordinator_was_killed() -> Result<()> {
             ensure!(lost.is_empty(), "acknowledged and lost: {lost:?}");
             Ok(())
         })?;
-        cluster.node(0).start()?;
-        cluster.wait_ready()?;
+        cluster.bring_up(0)?;
     }
     ensure!(replayed(&cluster)? > 0, "of {} batches none was replayed", acknowledged.len());
     cluster.finish()
@@ -123,8 +122,7 @@ fn a_data_center_without_replicas_replays_batches_of_a_local_level() -> Result<(
         ensure!(kills < KILLS_MAX, "no batch was replayed after {kills} kills");
         write_and_kill(&mut cluster, kills, Consistency::LocalOne)?;
         kills += 1;
-        cluster.node(0).start()?;
-        cluster.wait_ready()?;
+        cluster.bring_up(0)?;
         wait::until_ok("all batches to be replayed", WHOLE, || check_none_waits(&cluster))?;
     }
     ensure!(found(&mut cluster.node(0).client()?)?.values().all(|rows| *rows == 2 * PARTS));
@@ -163,8 +161,7 @@ fn concurrent_batches_on_one_row_keep_its_context_small() -> Result<()> {
     // That is room for 32 actors. One actor per batch would take twenty times as much.
     ensure!(before < 700, "a context of {before} bytes");
     cluster.node(0).stop()?;
-    cluster.node(0).start()?;
-    cluster.wait_ready()?;
+    cluster.bring_up(0)?;
     let after = rewrite_hot_row(cluster.node(0).client()?)?;
     // A counter may have grown by a byte.
     ensure!(after <= before + 2, "a restart grew the context from {before} to {after} bytes");

@@ -27,7 +27,7 @@ const LONG_ROW: usize = 4 << 20;
 
 #[test]
 fn clients_that_read_no_responses_share_one_memory_limit_and_block_no_others() -> Result<()> {
-    let builder = Cluster::builder("slow-readers").nodes(1).seeds(0).set("cluster.nodes_min=1");
+    let builder = Cluster::builder("slow-readers").nodes(1).seeds(0);
     // Far from its limit, the allocator keeps freed memory, which would count as growth.
     let cluster = builder.set("cql.memory_max=32MiB").set("node.memory_bytes=256MiB").start()?;
     cluster
@@ -94,7 +94,7 @@ fn many_connections_with_small_reads_are_all_answered_within_the_memory() -> Res
 
 #[test]
 fn a_client_over_the_connection_limit_gets_an_error() -> Result<()> {
-    let builder = Cluster::builder("too-many").nodes(1).seeds(0).set("cluster.nodes_min=1");
+    let builder = Cluster::builder("too-many").nodes(1).seeds(0);
     let cluster = builder.set("cql.connections_max=3").start()?;
     let node = &cluster.nodes()[0];
     let clients = (0..3).map(|_| node.client()).collect::<Result<Vec<_>>>()?;

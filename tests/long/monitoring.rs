@@ -6,7 +6,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use harness::cluster::settle;
+use harness::cluster::settle_at;
 use harness::{Cluster, Consistency, admin, place, wait};
 
 /// Histograms with a label for the consistency level. Their series appear on first use.
@@ -55,10 +55,7 @@ fn every_monitored_series_exists_before_its_first_event() -> Result<()> {
     cluster.define_app(2, &["CREATE TABLE app.t (k int PRIMARY KEY)"])?;
     assert_eq!(admin::gauge(node, "starling_members_down")?, 0);
     cluster.node(1).stop()?;
-    settle("a member to be down", || {
-        ensure!(admin::gauge(node, "starling_members_down")? == 1);
-        Ok(())
-    })?;
+    settle_at("a member to be down", 1, || admin::gauge(node, "starling_members_down"))?;
     let select = "SELECT k FROM app.t WHERE k = 1";
     ensure!(cluster.node(0).client()?.rows_at(select, Consistency::All).is_err());
     ensure!(admin::metrics(node)?.contains(&format!("{failed} 1\n")), "it is not counted");

@@ -72,8 +72,7 @@ fn serve_requests(script: &mut Child, cluster: &mut Cluster) -> Result<()> {
             }
         } else if request == "start" {
             cluster.running().try_for_each(Node::resume)?;
-            cluster.start_all()?;
-            cluster.wait_ready()?;
+            cluster.bring_up_all()?;
         } else {
             bail!("unknown request {request:?}");
         }

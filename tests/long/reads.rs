@@ -34,12 +34,7 @@ fn page(
     rows: i32,
     state: Option<&[u8]>,
 ) -> Result<(Vec<String>, Option<Vec<u8>>)> {
-    let ask = Ask {
-        level: Consistency::Quorum,
-        page_rows: Some(rows),
-        paging_state: state,
-        timestamp_us: None,
-    };
+    let ask = Ask { paging_state: state, ..Ask::paged(Consistency::Quorum, rows) };
     let page = client.rows_asked(statement, &ask)?;
     Ok((page.shown()?, page.paging_state))
 }
@@ -180,19 +175,13 @@ fn a_paging_state_survives_a_restart_and_is_valid_only_for_its_statement() -> Re
         first.push((text, whole, state.context("a second page")?));
     }
     cluster.kill_all()?;
-    cluster.start_all()?;
-    cluster.wait_ready()?;
+    cluster.bring_up_all()?;
     let mut client = cluster.nodes()[1].client()?;
     for (text, whole, state) in &first {
         let (rest, _) = page(&mut client, text, 100, Some(state))?;
         assert_eq!(rest, whole[11..], "{text}");
         let mut refuse = |text: &str, state: &[u8]| -> Result<()> {
-            let ask = Ask {
-                level: Consistency::Quorum,
-                page_rows: Some(11),
-                paging_state: Some(state),
-                timestamp_us: None,
-            };
+            let ask = Ask { paging_state: Some(state), ..Ask::paged(Consistency::Quorum, 11) };
             match client.ask(text, &ask)? {
                 Reply::Refused(refusal) => {
                     ensure!(refusal.code == 0x2200, "{text}: {refusal:?}");

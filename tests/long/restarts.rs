@@ -87,8 +87,7 @@ pub(crate) fn write_rows(client: &mut Client, count: usize) -> Result<()> {
 }
 
 fn start(cluster: &mut Cluster, node: usize) -> Result<Client> {
-    cluster.node(node).start()?;
-    cluster.wait_ready()?;
+    cluster.bring_up(node)?;
     cluster.wait_alive()?;
     settle("a client", || cluster.nodes()[node].client())
 }

@@ -167,22 +167,15 @@ fn number(chance: &mut TestRng, bound: usize) -> i32 {
 /// Fetches all pages of a SELECT at QUORUM, and checks that none exceeds the page size.
 fn pages(client: &mut Client, select: &str, page: Option<usize>) -> Result<Vec<Row>> {
     let page_rows = page.map(i32::try_from).transpose()?;
-    let (mut found, mut state) = (Vec::new(), None::<Vec<u8>>);
-    loop {
-        let level = Consistency::Quorum;
-        let rows = client.rows_asked(
-            select,
-            &Ask { level, page_rows, paging_state: state.as_deref(), timestamp_us: None },
-        )?;
+    let mut found = Vec::new();
+    client.for_each_page(select, &Ask { page_rows, ..Ask::at(Consistency::Quorum) }, |rows| {
         ensure!(page.is_none_or(|most| rows.count() <= most), "a page of {} rows", rows.count());
         for row in 0..rows.count() {
-            found.push(read(&rows, row)?);
+            found.push(read(rows, row)?);
         }
-        state = rows.paging_state;
-        if state.is_none() {
-            return Ok(found);
-        }
-    }
+        Ok(())
+    })?;
+    Ok(found)
 }
 
 fn read(rows: &Rows, row: usize) -> Result<Row> {
@@ -206,18 +199,15 @@ fn scans_with_a_stale_and_a_down_replica_match_the_model() -> Result<()> {
         let stale = chance.below(3);
         let dead = (stale + 1 + chance.below(2)) % 3;
         eprintln!("round {round}: node {stale} is stale, node {dead} is dead");
-        cluster.node(stale).kill()?;
-        cluster.wait_alive()?;
+        cluster.take_down(stale)?;
         let writing = 3 - stale - dead;
         let mut client = cluster.nodes()[writing].client()?;
         for table in &mut tables {
             (0..CHANGES).try_for_each(|_| table.change(&mut client, &mut chance))?;
         }
-        cluster.node(stale).start()?;
-        cluster.wait_ready()?;
+        cluster.bring_up(stale)?;
         cluster.wait_alive()?;
-        cluster.node(dead).kill()?;
-        cluster.wait_alive()?;
+        cluster.take_down(dead)?;
         for table in &tables {
             eprintln!("{} has {} rows", table.name, table.rows.len());
             for node in [stale, writing] {
@@ -225,8 +215,7 @@ fn scans_with_a_stale_and_a_down_replica_match_the_model() -> Result<()> {
                 table.verify(&mut client, &mut chance)?;
             }
         }
-        cluster.node(dead).start()?;
-        cluster.wait_ready()?;
+        cluster.bring_up(dead)?;
         cluster.wait_alive()?;
     }
     cluster.finish()

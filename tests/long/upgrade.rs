@@ -58,7 +58,6 @@ fn restart_with(cluster: &mut Cluster, node: usize, program: &Path) -> Result<()
 }
 
 fn start_and_wait(cluster: &mut Cluster, node: usize) -> Result<()> {
-    cluster.node(node).start()?;
-    cluster.wait_ready()?;
+    cluster.bring_up(node)?;
     cluster.wait_alive()
 }

@@ -8,6 +8,7 @@ use ring::{HostId, StoreId, Strategy};
 use types::{CqlType, Order, UserType};
 use uuid::Uuid;
 
+use super::Alteration;
 use super::change::{InitialMetadata, MetadataChange};
 use super::index::{Analyzer, IndexClass, IndexId, IndexTarget};
 use super::index_change::IndexSpec;
@@ -67,6 +68,18 @@ pub fn keyspace(name: &str, strategy: Strategy) -> Keyspace {
         tables: BTreeMap::new(),
         types: BTreeMap::new(),
     }
+}
+
+/// Creates a keyspace with `SimpleStrategy` and default options.
+pub fn create_keyspace(name: &str, replication_factor: u8) -> MetadataChange {
+    let keyspace = keyspace(name, Strategy::Simple { replication_factor });
+    MetadataChange::CreateKeyspace { keyspace, if_not_exists: false }
+}
+
+/// Alters a table of the keyspace `app`.
+pub fn alter_table(name: &str, alteration: Alteration) -> MetadataChange {
+    let keyspace = "app".to_owned();
+    MetadataChange::AlterTable { keyspace, name: name.to_owned(), alteration, if_exists: false }
 }
 
 /// Creates the table `app.t`, with one key column and one regular column.

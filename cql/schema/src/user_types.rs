@@ -214,14 +214,11 @@ fn no_type(keyspace: &Keyspace, name: &str) -> ChangeError {
 mod tests {
 
     use super::*;
-    use crate::testing::{after, create_rich_table, create_type, formed, keyspace};
+    use crate::testing::{after, create_keyspace, create_rich_table, create_type, formed};
     use crate::{ClusterMetadata, MetadataChange};
 
     fn with_type() -> ClusterMetadata {
-        let strategy = ring::Strategy::Simple { replication_factor: 3 };
-        let keyspace = keyspace("app", strategy);
-        let made = MetadataChange::CreateKeyspace { keyspace, if_not_exists: false };
-        after(formed(), &[made, create_type(), create_rich_table()])
+        after(formed(), &[create_keyspace("app", 3), create_type(), create_rich_table()])
     }
 
     fn altered(alteration: TypeAlteration) -> MetadataChange {

@@ -31,18 +31,14 @@ pub(super) fn current_table(
 
 #[cfg(test)]
 mod tests {
-    use ring::Strategy;
     use ring::register::ChangeId;
-    use schema::testing::{after, create_table, drop_table, formed, keyspace};
+    use schema::testing::{after, create_keyspace, create_table, drop_table, formed};
     use schema::{ClusterMetadata, MetadataChange};
 
     use super::*;
 
     fn with_table() -> ClusterMetadata {
-        let strategy = Strategy::Simple { replication_factor: 3 };
-        let keyspace = keyspace("app", strategy);
-        let create = MetadataChange::CreateKeyspace { keyspace, if_not_exists: false };
-        after(formed(), &[create, create_table(false)])
+        after(formed(), &[create_keyspace("app", 3), create_table(false)])
     }
 
     fn table_epoch_of(snapshot: &Snapshot) -> TableEpoch {

@@ -171,20 +171,14 @@ fn page_state(cluster: Cluster) -> Result<(Cluster, Client, Vec<u8>)> {
         client.run(&format!("{insert} ('monday', {line})"))?;
         client.run(&format!("{insert} ('tuesday', {line})"))?;
     }
-    let ask =
-        Ask { level: Consistency::One, page_rows: Some(2), paging_state: None, timestamp_us: None };
+    let ask = Ask::paged(Consistency::One, 2);
     let rows = client.rows_asked(SCAN, &ask)?;
     let Some(state) = rows.paging_state else { bail!("one page: {rows:?}") };
     Ok((cluster, client, state))
 }
 
 fn refused(client: &mut Client, statement: &str, state: &[u8]) -> Result<Refusal> {
-    let ask = Ask {
-        level: Consistency::One,
-        page_rows: Some(2),
-        paging_state: Some(state),
-        timestamp_us: None,
-    };
+    let ask = Ask { paging_state: Some(state), ..Ask::paged(Consistency::One, 2) };
     match client.exchange(opcode::QUERY, &query_body(statement, &ask))? {
         Reply::Refused(refusal) => Ok(refusal),
         reply => bail!("{statement} with {} bytes of state: {reply:?}", state.len()),
@@ -233,12 +227,7 @@ fn a_paging_state_of_another_statement_or_cluster_is_refused() -> Result<()> {
 fn a_paging_state_that_has_expired_is_refused() -> Result<()> {
     let builder = Cluster::builder("states-expired").with_test_clock();
     let (cluster, mut client, state) = page_state(one_node_of(builder)?.0)?;
-    let ask = Ask {
-        level: Consistency::One,
-        page_rows: Some(2),
-        paging_state: Some(&state),
-        timestamp_us: None,
-    };
+    let ask = Ask { paging_state: Some(&state), ..Ask::paged(Consistency::One, 2) };
     ensure!(client.rows_asked(SCAN, &ask)?.count() == 2, "a fresh state must be accepted");
     cluster.advance_clocks(Duration::from_hours(5 * 24 + 1))?; // More than half of `gc.age`.
     let refusal = refused(&mut client, SCAN, &state)?;

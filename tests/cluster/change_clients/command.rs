@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::io::{self, BufRead as _, BufReader};
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::sync::mpsc::{self, Receiver};
 use std::thread;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use anyhow::{Context as _, Result, ensure};
 use harness::manual::{command_lines, examples};
 use harness::terminal::{CTRL_C, plain};
 use harness::wait::{self, Outcome};
-use harness::{Client, Cluster, Terminal, place, prompt};
+use harness::{Client, Cluster, Process, Terminal, place, prompt};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -51,7 +51,7 @@ struct User {
 
 /// A running command whose output is a pipe.
 struct Running {
-    process: Child,
+    process: Process,
     /// The pipe is read only as fast as these lines are taken.
     lines: Receiver<io::Result<String>>,
 }
@@ -249,7 +249,7 @@ impl User {
     fn use_bad_positions(&mut self) -> Result<()> {
         let (_, closed_pipe) = io::pipe()?;
         let process = self.command("shop.t", "")?.stdout(closed_pipe).spawn()?;
-        assert_eq!(Running { process, lines: mpsc::channel().1 }.status()?, Some(1));
+        assert_eq!(Process(process).wait_end(LIMIT)?.code(), Some(1));
         assert_eq!(self.catch_up("")?.len(), 1, "the position has not passed the unread line");
 
         self.expect_failure("shop.carts", 76, "change position is invalid")?;
@@ -280,7 +280,7 @@ impl User {
         let (sender, lines) = mpsc::sync_channel(0);
         thread::Builder::new()
             .spawn(move || pipe.lines().try_for_each(|line| sender.send(line)))?;
-        Ok(Running { process, lines })
+        Ok(Running { process: Process(process), lines })
     }
 
     fn catch_up(&self, options: &str) -> Result<Vec<Value>> {
@@ -309,15 +309,7 @@ impl Running {
     }
 
     fn status(&mut self) -> Result<Option<i32>> {
-        Ok(wait::until("the command to end", LIMIT, || Ok(self.process.try_wait()?))?.code())
-    }
-}
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        if let Err(error) = self.process.kill().and_then(|()| self.process.wait()) {
-            eprintln!("starling changes may still run: {error}");
-        }
+        Ok(self.process.wait_end(LIMIT)?.code())
     }
 }
 

@@ -24,14 +24,12 @@ fn a_position_survives_kills_and_one_lost_disk_but_not_two() -> Result<()> {
     let mut consumer = follow(&mut client, "siblings")?;
     client.run(&insert("siblings", 1, "before the kill"))?;
     cluster.kill_all()?;
-    cluster.start_all()?;
-    cluster.wait_ready()?;
+    cluster.bring_up_all()?;
     cluster.wait_alive()?;
     let mut client = cluster.node(0).client()?;
     consumer.expect(&mut client, &[upsert(1, "before the kill")])?;
 
-    cluster.node(2).kill()?;
-    cluster.wait_alive()?;
+    cluster.take_down(2)?;
     client.run(ALTER)?;
     let (down, warning) = (cluster.addresses()[2].to_string(), client.warnings().concat());
     ensure!(warning.contains("not confirmed") && warning.contains(&down), "{warning:?}");
@@ -40,8 +38,7 @@ fn a_position_survives_kills_and_one_lost_disk_but_not_two() -> Result<()> {
     consumer.expect(&mut client, &[upsert(2, "hinted")])?;
     let warning = client.warnings().concat();
     ensure!(warning.contains(&down), "{warning:?}");
-    cluster.node(2).start()?;
-    cluster.wait_ready()?;
+    cluster.bring_up(2)?;
     cluster.wait_alive()?;
     let repair = Event { is_repair: true, text: upsert(2, "hinted") };
     settle("the hint to be an event", || {

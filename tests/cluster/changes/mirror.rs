@@ -1,30 +1,19 @@
 //! Runs the program of `docs/how-to/mirror-to-sqlite.md`, and compares its file with the table.
 
 use std::fs::{self, File};
-use std::process::Child;
 
 use anyhow::{Result, ensure};
 use harness::cluster::settle;
 use harness::commands::LIMIT;
 use harness::manual::examples;
 use harness::python::Python;
-use harness::{Client, Cluster, place, wait};
+use harness::{Client, Cluster, Process, place, wait};
 
 const PAGE: &str = "docs/how-to/mirror-to-sqlite.md";
 
 const PRINT_MIRROR: &str = "import sqlite3
 db = sqlite3.connect('file:stock.db?mode=ro', uri=True)
 for row in db.execute('SELECT * FROM stock'): print(*row, sep=' | ')";
-
-/// A process that is killed when it is dropped.
-struct Running(Child);
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        // A process that has ended already needs neither.
-        let _ = self.0.kill().and_then(|()| self.0.wait());
-    }
-}
 
 #[test]
 fn the_python_mirror_equals_the_table_after_writes_a_kill_and_a_truncate() -> Result<()> {
@@ -45,7 +34,7 @@ fn the_python_mirror_equals_the_table_after_writes_a_kill_and_a_truncate() -> Re
     let output = home.path().join("output");
     let start = || {
         let output = File::options().append(true).create(true).open(&output)?;
-        anyhow::Ok(Running(command(&program).stdout(output).spawn()?))
+        anyhow::Ok(Process(command(&program).stdout(output).spawn()?))
     };
     let compare = |client: &mut Client, copies: usize| {
         let mut table = client.rows("SELECT item, depot, units FROM shop.stock")?.shown()?;

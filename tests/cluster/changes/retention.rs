@@ -44,10 +44,7 @@ fn a_full_log_ends_old_positions_but_no_writes_and_purging_is_no_event() -> Resu
     client.run(&insert("lww", 0, "new"))?;
     new.expect(&mut client, &[upsert(0, "new")])?;
 
-    settle("the expired and the deleted row to be purged", || {
-        ensure!(admin::counter(node, "starling_purged_rows_total")? >= 2);
-        Ok(())
-    })?;
+    cluster.wait_total("starling_purged_rows_total", 2..)?;
     assert_eq!(small.page(&mut client)?, []);
     let ages = admin::values(node, "starling_change_log_table_age_seconds")?;
     ensure!(ages.iter().any(|seconds| (1.0..600.0).contains(seconds)), "{ages:?}");

@@ -2,12 +2,12 @@
 
 use std::fs::{self, File};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use harness::wait::{self, Outcome};
-use harness::{Cluster, place};
+use harness::{Cluster, Process, place};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
@@ -103,7 +103,7 @@ struct User {
 
 /// A `starling lock` process whose command has started.
 struct Holder<'a> {
-    process: Child,
+    process: Process,
     home: &'a Path,
 }
 
@@ -135,7 +135,7 @@ impl User {
         let mut command = self.command("--ttl 6s")?;
         command.args(["sh", "-c", script]).stdin(stdin).stdout(Stdio::null());
         let process = command.stderr(File::create(home.join("stderr"))?).spawn()?;
-        let holder = Holder { process, home };
+        let holder = Holder { process: Process(process), home };
         wait::until("the command to start", LIMIT, || Ok(home.join("pid").exists().then_some(())))?;
         Ok(holder)
     }
@@ -145,20 +145,12 @@ impl Holder<'_> {
     /// Waits until the process and its grandchild have ended. Returns the status and the messages.
     fn finish(&mut self) -> Result<(Option<i32>, String)> {
         let limit = Duration::from_secs(20);
-        let status = wait::until("starling lock to end", limit, || Ok(self.process.try_wait()?))?;
+        let status = self.process.wait_end(limit)?;
         let pid = self.home.join("pid");
         let stat = format!("/proc/{}/stat", fs::read_to_string(&pid)?.trim());
         fs::remove_file(pid)?;
         let is_running = || fs::read_to_string(&stat).is_ok_and(|stat| !stat.contains(") Z "));
         wait::until("the grandchild to end", limit, || Ok((!is_running()).then_some(())))?;
         Ok((status.code(), fs::read_to_string(self.home.join("stderr"))?))
-    }
-}
-
-impl Drop for Holder<'_> {
-    fn drop(&mut self) {
-        if let Err(error) = self.process.kill().and_then(|()| self.process.wait()) {
-            eprintln!("starling lock may still run: {error}");
-        }
     }
 }

@@ -109,8 +109,7 @@ fn a_restart_of_all_nodes_does_not_form_a_new_cluster() -> Result<()> {
     assert_one_ring(&cluster, 3, PARTITIONS)?;
     let before = super::tokens(&cluster.nodes()[0])?;
     cluster.kill_all()?;
-    cluster.start_all()?;
-    cluster.wait_ready()?;
+    cluster.bring_up_all()?;
     assert_one_ring(&cluster, 3, PARTITIONS)?;
     assert_eq!(super::tokens(&cluster.nodes()[0])?, before);
     cluster.finish()
@@ -129,8 +128,7 @@ fn a_node_without_seeds_is_a_ring() -> Result<()> {
 fn a_node_after_the_first_keyspace_gets_its_share_by_itself() -> Result<()> {
     let mut cluster = Cluster::builder("latecomer").nodes(4).start_first(3)?;
     cluster.define_app(3, &["CREATE TABLE app.t (k int PRIMARY KEY, v text)"])?;
-    cluster.node(3).start()?;
-    cluster.wait_ready()?;
+    cluster.bring_up(3)?;
     cluster.wait_schema()?;
     let mut client = cluster.node(3).client()?;
     client.run("INSERT INTO app.t (k, v) VALUES (1, 'x')")?;

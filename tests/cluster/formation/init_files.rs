@@ -78,10 +78,7 @@ fn a_node_is_closed_while_a_file_runs_and_after_an_interruption() -> Result<()> 
     let (mut cluster, _directory) = with_files("init-stopped", &[("1.cql", endless)])?;
     let node = cluster.node(0);
     node.start()?;
-    settle("the file to run", || {
-        ensure!(node.log()?.contains("1.cql"));
-        Ok(())
-    })?;
+    node.wait_logged("1.cql")?;
     ensure!(!admin::is_ready(node.address()) && Client::dial(node.address()).is_err());
     node.stop()?;
     expect_failure(node, "1.cql failed or was interrupted")?;

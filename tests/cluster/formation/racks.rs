@@ -18,8 +18,7 @@ fn a_fourth_node_halves_its_rack_and_the_other_racks_are_reported() -> Result<()
     ensure!(!cluster.problems()?.contains("too small"));
     let first = cluster.addresses()[0];
     let before = admin::ring(first)?;
-    cluster.node(3).start()?;
-    cluster.wait_ready()?;
+    cluster.bring_up(3)?;
     cluster.wait_settled(4)?;
 
     let after = admin::ring(first)?;

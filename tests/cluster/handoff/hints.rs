@@ -1,7 +1,7 @@
 //! Hinted handoff delivers each missed row to a recovered replica once.
 
 use anyhow::{Result, ensure};
-use harness::cluster::settle;
+use harness::cluster::{settle, settle_at};
 use harness::{Cluster, Consistency, admin};
 
 use super::{cluster, pending, side_by_side, values};
@@ -35,25 +35,15 @@ fn rewritten_rows_cost_one_hint_each_and_need_no_repair_after_the_handoff() -> R
     })?;
     let kept = 2 * u64::from(ROWS.unsigned_abs());
     // A quorum acknowledges a write without waiting for its hint.
-    settle("one hint for each row of both tables", || {
-        let stored = pending(&cluster)?;
-        ensure!(stored == kept, "{stored} are stored");
-        Ok(())
-    })?;
+    settle_at("one hint for each row of both tables", kept, || pending(&cluster))?;
     // Hints survive a restart of the node that stores them.
     cluster.node(0).kill()?;
-    cluster.node(0).start()?;
-    cluster.wait_ready()?;
+    cluster.bring_up(0)?;
     cluster.wait_alive_count(2)?;
     ensure!(pending(&cluster)? == kept, "hints must survive a restart");
 
-    cluster.node(2).start()?;
-    cluster.wait_ready()?;
-    settle("all hints to be delivered", || {
-        let left = pending(&cluster)?;
-        ensure!(left == 0, "{left} are left");
-        Ok(())
-    })?;
+    cluster.bring_up(2)?;
+    settle_at("all hints to be delivered", 0, || pending(&cluster))?;
     let text = cluster.command(0, &["hints"])?;
     ensure!(text.contains("all nodes are up to date"), "{text}");
     let output = cluster.command(0, &["repair", "--wait", "--json"])?;
@@ -118,13 +108,8 @@ fn a_row_larger_than_an_internode_frame_is_handed_off_and_blocks_no_other() -> R
         let insert = format!("INSERT INTO app.latest (k, v) VALUES ({key}, 'short')");
         client.run_at(&insert, Consistency::Quorum)?;
     }
-    cluster.node(2).start()?;
-    cluster.wait_ready()?;
-    settle("all hints to be delivered", || {
-        let left = pending(&cluster)?;
-        ensure!(left == 0, "{left} are left");
-        Ok(())
-    })?;
+    cluster.bring_up(2)?;
+    settle_at("all hints to be delivered", 0, || pending(&cluster))?;
     let output = cluster.command(0, &["repair", "--wait", "--json"])?;
     let round: serde_json::Value = serde_json::from_str(&output)?;
     ensure!(round["differences"] == 0, "anti-entropy finds nothing to do: {round}");
@@ -155,12 +140,8 @@ fn many_hints_are_each_read_and_sent_once_and_anti_entropy_reads_none_of_their_r
     ensure!(admin::gauge(nodes[0], "starling_hints_pending")? == PARTITIONS * WIDTH);
     let reads = || admin::counter(nodes[0], "starling_store_reads_total");
     let before = reads()?;
-    cluster.node(1).start()?;
-    cluster.wait_ready()?;
-    settle("all hints to be delivered", || {
-        ensure!(pending(&cluster)? == 0);
-        Ok(())
-    })?;
+    cluster.bring_up(1)?;
+    settle_at("all hints to be delivered", 0, || pending(&cluster))?;
     let rounds = || admin::counter(nodes[1], "starling_repair_rounds_total");
     let earlier = rounds()?;
     settle("a whole round", || {

@@ -4,7 +4,7 @@ use std::fs;
 use std::net::IpAddr;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use harness::cluster::settle;
+use harness::cluster::settle_at;
 use harness::cql::code::INVALID;
 use harness::{Client, Cluster, Consistency, admin, place};
 use serde_json::json;
@@ -97,11 +97,11 @@ fn a_stand_in_is_shown_with_its_hint_and_named_in_messages() -> Result<()> {
     cluster.node(owners[2]).start()?;
     cluster.wait_ready()?;
     cluster.wait_alive_count(4)?;
-    settle("the stand-in to hand the row off", || {
-        let copies = client.rows(&select("copy", "flock", "1"))?.texts("copy")?;
-        ensure!(copies == ["current", "current", "current", "none"], "{copies:?}");
-        Ok(())
-    })?;
+    settle_at(
+        "the stand-in to hand the row off",
+        ["current", "current", "current", "none"],
+        || client.rows(&select("copy", "flock", "1"))?.texts("copy"),
+    )?;
     check_partition_keys_and_large_rows(&mut client)?;
     check_errors(&mut client, first)?;
     check_the_manual(&cluster)?;
@@ -192,13 +192,11 @@ fn a_stale_replica_is_shown_and_stays_stale_until_a_read_repairs_it() -> Result<
     cluster.wait_alive_count(2)?;
     client.run_at(&update("new", 2_000), Consistency::Quorum)?;
     client.run_at("INSERT INTO app.flock (k, v) VALUES (1, 'new')", Consistency::Quorum)?;
-    cluster.node(2).start()?;
-    cluster.wait_ready()?;
+    cluster.bring_up(2)?;
     cluster.wait_alive_count(3)?;
 
-    settle("the restarted node to report", || {
-        ensure!(of_node(&mut client, stale, "state", "latest")? == "up");
-        Ok(())
+    settle_at("the restarted node to report", "up", || {
+        of_node(&mut client, stale, "state", "latest")
     })?;
     for node in 0..3 {
         let shown = shell(&cluster, node, "SHOW REPLICAS app.latest 1")?;
@@ -211,10 +209,7 @@ fn a_stale_replica_is_shown_and_stays_stale_until_a_read_repairs_it() -> Result<
     for (table, before) in [("latest", "stale"), ("flock", "missing")] {
         assert_eq!(of_node(&mut client, stale, "copy", table)?, before);
         assert_eq!(values(&mut client, table, 1, Consistency::All)?, ["new"]);
-        settle("read repair", || {
-            ensure!(of_node(&mut client, stale, "copy", table)? == "current");
-            Ok(())
-        })?;
+        settle_at("read repair", "current", || of_node(&mut client, stale, "copy", table))?;
     }
     cluster.finish()
 }

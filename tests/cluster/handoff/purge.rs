@@ -114,8 +114,7 @@ fn nothing_is_purged_while_a_member_is_down_or_resurrected_when_it_returns() -> 
     fill_and_remove(&cluster)?;
     cluster.skip_gc_ages(GC_AGE)?;
     ensure!(purged(&cluster)? == [0, 0], "{:?}", purged(&cluster)?);
-    cluster.node(2).start()?;
-    cluster.wait_ready()?;
+    cluster.bring_up(2)?;
     cluster.wait_alive_count(3)?;
     cluster.skip_gc_ages(GC_AGE)?;
     settle("every replica to purge all", || {
@@ -145,8 +144,7 @@ fn a_cluster_that_was_off_for_longer_than_any_age_serves_at_once() -> Result<()>
     cluster.node(0).client()?.run_at(insert, Consistency::Quorum)?;
     (0..3).try_for_each(|node| cluster.node(node).stop())?;
     cluster.advance_clocks(Duration::from_hours(365 * 24))?;
-    cluster.start_all()?;
-    cluster.wait_ready()?;
+    cluster.bring_up_all()?;
     let mut client = cluster.node(1).client()?;
     for table in ["flock", "latest"] {
         let rows = client.rows_at(&format!("SELECT v FROM app.{table}"), Consistency::Quorum)?;

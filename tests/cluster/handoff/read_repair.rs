@@ -35,8 +35,7 @@ fn a_stale_replica_is_up_to_date_before_a_quorum_read_is_answered() -> Result<()
         }
     }
     client.run_at("DELETE FROM app.cells WHERE p = 1 AND k > 50", Consistency::Quorum)?;
-    cluster.node(2).start()?;
-    cluster.wait_ready()?;
+    cluster.bring_up(2)?;
     cluster.wait_alive_count(3)?;
 
     let stale = cluster.nodes()[2].address();

@@ -2,7 +2,7 @@
 //! warning, and the stand-ins hand the rows off later.
 
 use anyhow::{Context as _, Result, ensure};
-use harness::cluster::settle;
+use harness::cluster::settle_at;
 use harness::cql::code::UNAVAILABLE;
 use harness::{Client, Cluster, Consistency, admin};
 
@@ -92,9 +92,8 @@ fn with_two_of_three_replicas_down_a_sloppy_quorum_writes_reads_warns_and_hands_
     cluster.node(owners[2]).start()?;
     cluster.wait_ready()?;
     cluster.wait_alive_count(NODES as u64)?;
-    settle("stand-ins to hand off all rows", || {
-        ensure!((pending(&cluster)?, held(&cluster)?) == (0, 0));
-        Ok(())
+    settle_at("stand-ins to hand off all rows", (0, 0), || {
+        Ok((pending(&cluster)?, held(&cluster)?))
     })?;
     // Kill the first replica and the stand-ins, so that reads depend on the recovered replicas.
     for node in (0..NODES).filter(|node| !owners[1..].contains(node)) {
@@ -137,9 +136,8 @@ fn with_all_replicas_down_stand_ins_take_the_row_and_any_works_on_every_table() 
     }
     cluster.wait_ready()?;
     cluster.wait_alive_count(NODES as u64)?;
-    settle("stand-ins to hand off all rows", || {
-        ensure!((pending(&cluster)?, held(&cluster)?) == (0, 0));
-        Ok(())
+    settle_at("stand-ins to hand off all rows", (0, 0), || {
+        Ok((pending(&cluster)?, held(&cluster)?))
     })?;
     let mut client = cluster.node(owners[0]).client()?;
     let mut read = values(&mut client, "flock", 1, Consistency::All)?;

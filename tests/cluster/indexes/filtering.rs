@@ -1,7 +1,6 @@
 //! An indexed query returns what ALLOW FILTERING returns from a table without indexes.
 
 use anyhow::{Result, ensure};
-use harness::cql::Ask;
 use harness::{Client, Cluster, Consistency, TestRng};
 
 use super::{searches, wait_built};
@@ -74,8 +73,7 @@ fn indexed_queries_return_what_filtering_returns() -> Result<()> {
     cluster.node(3).stop()?;
     cluster.wait_alive()?;
     write(&cluster, &mut rng, Consistency::Quorum)?;
-    cluster.node(3).start()?;
-    cluster.wait_ready()?;
+    cluster.bring_up(3)?;
     cluster.wait_alive()?;
 
     let (mut clients, mut found) = ([cluster.node(3).client()?, client], 0);
@@ -120,21 +118,7 @@ fn fill(template: &str, rng: &mut TestRng) -> String {
 /// Returns the rows of all pages. Siblings are ordered by their coordinators' clocks, which may
 /// differ between the two tables, so the rows are sorted.
 fn pages(client: &mut Client, select: &str, page_rows: i32) -> Result<Vec<String>> {
-    let (mut shown, mut state) = (Vec::new(), None);
-    loop {
-        let ask = Ask {
-            level: Consistency::Quorum,
-            page_rows: Some(page_rows),
-            paging_state: state.as_deref(),
-            timestamp_us: None,
-        };
-        let rows = client.rows_asked(select, &ask)?;
-        shown.extend(rows.shown()?);
-        state = rows.paging_state;
-        ensure!(shown.len() < 10_000, "the pages of {select} do not end");
-        if state.is_none() {
-            shown.sort();
-            return Ok(shown);
-        }
-    }
+    let mut shown = client.shown_in_pages(select, page_rows)?;
+    shown.sort();
+    Ok(shown)
 }

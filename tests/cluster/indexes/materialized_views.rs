@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use harness::cluster::settle;
+use harness::cluster::{settle, settle_at};
 use harness::{Client, Cluster, Consistency, admin};
 
 use super::{UNREPLICATED, searches, wait_entries};
@@ -40,8 +40,7 @@ fn a_filtered_view_neither_indexes_nor_reads_the_rows_that_it_excludes() -> Resu
     wait_entries(&mut client, "few", 1)?;
     for rows in [10..100, 100..300] {
         cluster.node(0).stop()?;
-        cluster.node(0).start()?;
-        cluster.wait_ready()?;
+        cluster.bring_up(0)?;
         let address = cluster.node(0).address();
         let mut client = cluster.node(0).client()?;
         fill(&mut client, "t", rows, 0)?;
@@ -76,11 +75,7 @@ fn queries_remove_the_few_expired_rows_at_the_head_of_a_view() -> Result<()> {
     }
     // A visit counts the rows, and reports the expired ones as tombstones when it ends.
     cluster.advance_clocks(Duration::from_mins(11))?;
-    settle("the first visits", || {
-        let waiting = cluster.total("starling_purge_waiting")?;
-        ensure!(waiting == 3 * 8 * 20, "{waiting} tombstones");
-        Ok(())
-    })?;
+    settle_at("the first visits", 3 * 8 * 20, || cluster.total("starling_purge_waiting"))?;
     for mode in MODES {
         fill(&mut client, mode, 1..6, 1)?;
     }

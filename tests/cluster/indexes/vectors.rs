@@ -96,10 +96,7 @@ fn only_the_index_that_exceeds_the_memory_limit_is_unloaded_and_it_still_answers
         let few = if k < 510 { "[1, 1]" } else { "null" };
         client.run(&format!("INSERT INTO app.t (k, e, few) VALUES ({k}, [{k}, 0], {few})"))?;
     }
-    settle("the warning", || {
-        ensure!(cluster.nodes()[0].log()?.contains("exceed indexes.vector_bytes_max"));
-        Ok(())
-    })?;
+    cluster.nodes()[0].wait_logged("exceed indexes.vector_bytes_max")?;
     wait_entries(&mut client, "t_e_idx", 0)?;
     wait_entries(&mut client, "t_few_idx", 10)?;
     assert_eq!(nearest(&mut client, "")?, ["1000", "1001", "999"]);

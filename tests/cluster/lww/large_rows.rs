@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use harness::cluster::settle;
 use harness::cql::code::INVALID;
 use harness::{Cluster, Consistency, Node};
 
@@ -49,10 +48,7 @@ fn a_row_that_is_too_large_to_send_says_so_until_its_elements_expire() -> Result
         ensure!(rows.texts("name")? == ["alice"]);
     }
     cluster.advance_clocks(Duration::from_mins(6))?;
-    settle("both replicas to purge the elements", || {
-        ensure!(cluster.total("starling_purged_cells_total")? >= 2 * ELEMENTS);
-        Ok(())
-    })?;
+    cluster.wait_total("starling_purged_cells_total", 2 * ELEMENTS..)?;
     ensure!(cluster.total("starling_expired_bytes_total")? >= 2 * ELEMENTS * ELEMENT_BYTES as u64);
     for client in &mut clients {
         for select in selects {

@@ -55,8 +55,7 @@ fn a_clock_that_is_ahead_shows_in_the_gauge_and_does_no_harm_once_corrected() ->
     for ahead_ms in ["300000", "0"] {
         cluster.node(2).kill()?;
         std::fs::write(&file, ahead_ms)?;
-        cluster.node(2).start()?;
-        cluster.wait_ready()?;
+        cluster.bring_up(2)?;
     }
     let [mut other, _, mut corrected] = cluster.clients()?;
     corrected.run("INSERT INTO app.t (k, v) VALUES (1, 'earlier')")?;

@@ -123,8 +123,7 @@ fn writes_of_replicas_that_were_never_up_together_are_merged() -> Result<()> {
     cluster.wait_ready()?;
     cluster.wait_alive()?;
     run_all(&mut cluster.nodes()[0].client()?, SECOND_SIDE, Consistency::Quorum)?;
-    cluster.start_all()?;
-    cluster.wait_ready()?;
+    cluster.bring_up_all()?;
     check_merged(&cluster)?;
     cluster.finish()
 }

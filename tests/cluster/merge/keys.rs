@@ -36,8 +36,7 @@ fn a_repeat_counts_once_after_a_lost_response_and_a_kill() -> Result<()> {
     assert_eq!(cluster.total("starling_receipts_stored_total")?, 2);
     ensure!(cluster.total("starling_increments_repeated_total")? >= 3);
 
-    cluster.node(2).kill()?;
-    cluster.wait_alive()?;
+    cluster.take_down(2)?;
     let refusal = first.refusal(&statement)?;
     assert_eq!((refusal.code, refusal.counts), (UNAVAILABLE, Some((1, 0))));
     let (_, down) = refusal.message.split_once("; down: ").context("no node is down")?;
@@ -45,8 +44,7 @@ fn a_repeat_counts_once_after_a_lost_response_and_a_kill() -> Result<()> {
     ensure!(refusal.message.starts_with(&named), "{refusal:?}");
     ensure!(refusal.message.contains("take a new key"), "{refusal:?}");
     first.run(&increment(&second.idempotency_key("app.hits", 1)?))?;
-    cluster.node(2).start()?;
-    cluster.wait_ready()?;
+    cluster.bring_up(2)?;
     cluster.wait_alive()?;
     settle("the repeat to succeed", || first.run(&statement))?;
     settle("the sum", || expect(&mut second, SELECT, &["3"]))?;
@@ -61,10 +59,7 @@ fn a_key_whose_receipt_was_deleted_is_refused() -> Result<()> {
     let statement = increment(&client.idempotency_key("app.hits", 1)?);
     client.run(&statement)?;
     cluster.advance_clocks(Duration::from_mins(1))?;
-    settle("the receipt to be deleted", || {
-        ensure!(cluster.total("starling_receipts_deleted_total")? == 1);
-        Ok(())
-    })?;
+    cluster.wait_total("starling_receipts_deleted_total", 1..=1)?;
     let refusal = client.refusal(&statement)?;
     let is_unknown = refusal.message.starts_with("the outcome is unknown");
     ensure!(refusal.code == INVALID && is_unknown, "{refusal:?}");

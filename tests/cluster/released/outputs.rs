@@ -78,16 +78,14 @@ fn released_columns_fields_and_exit_statuses_only_grow_at_the_end() -> Result<()
     }
 
     // With a node down, the lists of hints and of missing nodes have entries.
-    cluster.node(3).kill()?;
-    cluster.wait_alive()?;
+    cluster.take_down(3)?;
     write_rows(&cluster)?;
     settle("the pinned fields", || outputs.note_inspection())?;
     outputs.note_exit_status("a member is down", &["status"])?;
     let lost = cluster.addresses()[3].to_string();
     outputs.note_command_with("remove --dry-run", &[&lost])?;
     outputs.note_command_with("stay --dry-run", &[&lost])?;
-    cluster.node(3).start()?;
-    cluster.wait_ready()?;
+    cluster.bring_up(3)?;
     cluster.wait_alive()?;
 
     let stores = cluster.addresses().into_iter().map(|node| Ok(admin::status(node)?.store));

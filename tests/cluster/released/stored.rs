@@ -181,8 +181,7 @@ pub(super) fn start_on(builder: Builder, archive: &TempDir) -> Result<Cluster> {
     if secret.exists() {
         fs::copy(&secret, cluster.secret_file())?;
     }
-    cluster.start_all()?;
-    cluster.wait_ready()?;
+    cluster.bring_up_all()?;
     Ok(cluster)
 }
 

@@ -12,8 +12,6 @@ use harness::place::ADMIN_PORT;
 use harness::{Client, Cluster};
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
 
-use super::nodes::logged;
-
 /// Sends one request, such as `GET /live`, with further header lines. Returns the whole response.
 pub(super) fn request(
     node: IpAddr,
@@ -93,8 +91,8 @@ fn probes_are_open_looking_needs_a_grant_and_changing_needs_a_superuser() -> Res
     Client::log_in(node, "admin", &secret.admin_password())?;
 
     let node = cluster.node(0);
-    logged(node, r#"event="admin_command" role="boss""#)?;
-    logged(node, r#"event="refused" role="viewer""#)?;
+    node.wait_logged(r#"event="admin_command" role="boss""#)?;
+    node.wait_logged(r#"event="refused" role="viewer""#)?;
     let log = node.log()?;
     for hidden in [&*token, &secret.admin_password(), "of boss", "forgotten"] {
         ensure!(!log.contains(hidden), "the log shows {hidden}");

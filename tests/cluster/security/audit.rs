@@ -4,7 +4,6 @@ use anyhow::{Result, ensure};
 use harness::cluster::READY_LIMIT;
 use harness::{Client, Cluster};
 
-use super::nodes::logged;
 use super::shell::User;
 
 #[test]
@@ -13,8 +12,7 @@ fn the_audit_log_has_targets_and_outcomes_but_no_values() -> Result<()> {
     let mut cluster = builder.build()?;
     cluster.node(0).start()?;
     cluster.node(0).wait_ready(READY_LIMIT)?;
-    cluster.node(1).start()?;
-    cluster.wait_ready()?;
+    cluster.bring_up(1)?;
     cluster.wait_alive()?;
     cluster.define_app(
         2,
@@ -40,7 +38,7 @@ fn the_audit_log_has_targets_and_outcomes_but_no_values() -> Result<()> {
         client.refusal(text)?;
     }
 
-    logged(node, "SET salted_hash = ? WHERE")?;
+    node.wait_logged("SET salted_hash = ? WHERE")?;
     let (log, joined) = (node.log()?, format!("node {}:7000 has joined", cluster.addresses()[1]));
     for words in [
         &[r#"event="join""#, &*joined][..],

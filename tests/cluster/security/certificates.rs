@@ -14,7 +14,6 @@ use rustls::{ClientConfig, RootCertStore};
 use security::Secret;
 
 use super::driver::{OWN_NAME, with_certificate};
-use super::nodes::logged;
 use super::shell::User;
 
 #[test]
@@ -43,22 +42,21 @@ fn changed_files_are_loaded_and_broken_ones_are_reported_and_ignored() -> Result
         Client::dial_tls(node, tls.clone())?.start_as("admin", &secret.admin_password())
     };
     let first = install(3000)?;
-    cluster.start_all()?;
-    cluster.wait_ready()?;
+    cluster.bring_up_all()?;
     let mut connected = log_in(&first)?;
 
     let second = install(3000)?;
     settle("the new certificate", || log_in(&second))?;
     ensure!(log_in(&first).is_err());
-    logged(cluster.node(0), "the client's TLS handshake failed: it does not trust the CA")?;
+    cluster.node(0).wait_logged("the client's TLS handshake failed: it does not trust the CA")?;
 
     fs::write(&key, "").and(fs::write(secret.file(), "a passphrase"))?;
-    logged(cluster.node(0), "key.pem: no unencrypted private key in PEM format")?;
-    logged(cluster.node(0), "line 1 is not hexadecimal")?;
+    cluster.node(0).wait_logged("key.pem: no unencrypted private key in PEM format")?;
+    cluster.node(0).wait_logged("line 1 is not hexadecimal")?;
     log_in(&second)?;
 
     let expired = install(2001)?;
-    logged(cluster.node(0), "cert.pem: its certificate has expired")?;
+    cluster.node(0).wait_logged("cert.pem: its certificate has expired")?;
     ensure!(log_in(&expired).is_err_and(|error| error.to_string().contains("expired")));
     connected.rows("SELECT key FROM system.local")?;
     cluster.finish()
@@ -104,7 +102,7 @@ fn a_self_signed_certificate_is_accepted_and_reported_before_and_after_it_expire
         ensure!(metrics.contains(&notice), "{metrics}");
         let left = metrics.lines().find_map(|line| line.strip_prefix(series)?.parse().ok());
         ensure!(left.is_some_and(|left: f64| seconds.contains(&left)), "{left:?}");
-        logged(cluster.node(0), text)
+        cluster.node(0).wait_logged(text)
     };
     for text in [", in 19 days", "every user of the machine can read cql.tls_key"] {
         reported(text, (19 * DAY).as_secs_f64()..(20 * DAY).as_secs_f64() + 1.0)?;

@@ -17,7 +17,6 @@ use rustls::{ClientConfig, ClientConnection, StreamOwned};
 use tokio::runtime::Runtime;
 
 use super::driver::{Authority, REFUSALS};
-use super::nodes::logged;
 use super::shell::User;
 
 const DAY: Duration = Duration::from_hours(24);
@@ -91,12 +90,12 @@ fn a_certificate_logs_in_as_its_role_until_its_identity_is_dropped() -> Result<(
             user.refused(&format!("{command} {}", with(name)), 1, why)?;
         }
         assert_eq!(role_of(&mut dial(name)?.start_as("ann", "of ann")?)?, ["ann"]);
-        logged(cluster.node(1), why)?;
+        cluster.node(1).wait_logged(why)?;
     }
 
     let old = Client::dial_tls(node, as_version_1(tls("app")?.into_config())?)?;
     assert_eq!(role_of(&mut old.start_as("ann", "of ann")?)?, ["ann"]);
-    logged(cluster.node(1), "X.509 version 1")?;
+    cluster.node(1).wait_logged("X.509 version 1")?;
 
     let mut ann = Client::dial_tls(node, ca.clone().into_config())?.start_as("ann", "of ann")?;
     admin.run("GRANT CREATE ON ALL ROLES TO ann")?;
@@ -120,7 +119,7 @@ fn a_certificate_logs_in_as_its_role_until_its_identity_is_dropped() -> Result<(
     };
     ensure!(head()?.starts_with("HTTP/1.1 200"));
     fs::write(file("cas"), authority.pem())?;
-    logged(cluster.node(1), "loaded new CAs")?;
+    cluster.node(1).wait_logged("loaded new CAs")?;
     settle("the removed CA to be refused", || {
         ensure!(head()?.starts_with("HTTP/1.1 401"));
         Ok(())

@@ -12,8 +12,6 @@ use harness::place::{ADMIN_PORT, CQL_PORT, INTERNODE_PORT};
 use harness::{Client, Cluster, Reply, TestRng, admin, wait};
 use rustls::ClientConnection;
 
-use super::nodes::logged;
-
 const APP: &str = "CREATE ROLE app WITH PASSWORD = 'first secret' AND LOGIN = true";
 
 fn refused(reply: Reply, code: i32, message: &str) -> Result<()> {
@@ -67,8 +65,8 @@ fn only_the_current_password_of_a_role_with_login_is_admitted() -> Result<()> {
     admin.run("DROP ROLE app")?;
     client.drain()?;
 
-    logged(cluster.node(0), r#"event="login" role="app""#)?;
-    logged(cluster.node(0), r#"event="login_failed" role="app""#)?;
+    cluster.node(0).wait_logged(r#"event="login" role="app""#)?;
+    cluster.node(0).wait_logged(r#"event="login_failed" role="app""#)?;
     let log = cluster.node(0).log()?;
     ensure!(!log.contains(" secret\"") && !log.contains(" secret'") && !log.contains("$argon2"));
     cluster.finish()

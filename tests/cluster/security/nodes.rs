@@ -25,8 +25,7 @@ fn a_node_without_the_secret_learns_why_it_is_refused_and_changes_nothing() -> R
     let mut cluster = builder.listed(&["not a member"]).build()?;
     let (secret, directory) = (cluster.secret().clone(), place::scratch("other-secret")?);
     cluster.node(0).use_secret(&secret);
-    cluster.node(0).start()?;
-    cluster.wait_ready()?;
+    cluster.bring_up(0)?;
     let seed = cluster.addresses()[0];
     let before = epochs_of(seed, &secret)?;
 
@@ -52,7 +51,7 @@ fn a_node_without_the_secret_learns_why_it_is_refused_and_changes_nothing() -> R
         ensure!(cluster.nodes()[0].log()?.contains("it has sent no certificate"));
         Ok(())
     })?;
-    logged(cluster.node(0), "it is in plain text, and this node requires TLS")?;
+    cluster.node(0).wait_logged("it is in plain text, and this node requires TLS")?;
     ensure!(epochs_of(seed, &secret)? == before);
 
     // A running node takes the right secret without a restart.
@@ -142,8 +141,7 @@ fn a_proxy_on_all_ports_sees_a_marker_only_if_the_cluster_is_open() -> Result<()
                 node.use_secret(&secret);
             }
         }
-        cluster.start_all()?;
-        cluster.wait_ready()?;
+        cluster.bring_up_all()?;
 
         let tls = is_secured.then(|| secret.trust()).transpose()?;
         let password = secret.admin_password();
@@ -193,12 +191,4 @@ fn refuses_to_start(node: &mut Node, why: &str) -> Result<()> {
     let log = node.log()?;
     ensure!(log::tail(&log, 1).contains(why), "{}", log::tail(&log, 3));
     Ok(())
-}
-
-/// Waits until a node has logged `text`.
-pub(super) fn logged(node: &Node, text: &str) -> Result<()> {
-    settle(text, || {
-        ensure!(node.log()?.contains(text), "it is not in the log");
-        Ok(())
-    })
 }

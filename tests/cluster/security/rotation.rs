@@ -45,8 +45,7 @@ fn the_status_names_a_forgotten_node_and_no_step_cuts_it_off() -> Result<()> {
         cluster.node(index).set(&format!("security.secret_file={}", file.display()));
         nodes.push((address, file));
     }
-    cluster.start_all()?;
-    cluster.wait_ready()?;
+    cluster.bring_up_all()?;
     let role = "CREATE ROLE load WITH LOGIN = true AND SUPERUSER = true AND PASSWORD = 'p'";
     cluster.define_app(NODES, &["CREATE TABLE app.t (k int PRIMARY KEY, v int)", role])?;
     cluster.wait_alive()?;

@@ -14,7 +14,6 @@ use harness::{Client, Cluster};
 use tokio::runtime::Runtime;
 
 use super::admin_port::basic;
-use super::nodes::logged;
 use super::shell::User;
 
 #[test]
@@ -120,7 +119,7 @@ fn an_admin_command_cannot_be_held_back_beyond_its_password() -> Result<()> {
         node.address(),
         basic("boss", "leaked")
     )?;
-    logged(node, r#"event="login" role="boss""#)?;
+    node.wait_logged(r#"event="login" role="boss""#)?;
     cluster.define(&["ALTER USER boss WITH PASSWORD 'new'"])?;
     socket.write_all(b"}")?;
     let mut response = String::new();

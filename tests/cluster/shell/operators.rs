@@ -1,13 +1,13 @@
 //! The commands for operators, and the playground.
 
 use std::net::{Ipv6Addr, TcpListener};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use harness::cluster::settle;
 use harness::commands::{LIMIT, rows, starling, succeed};
-use harness::{Cluster, log, place, wait};
+use harness::{Cluster, Process, log, place, wait};
 use serde_json::Value;
 
 #[test]
@@ -45,24 +45,13 @@ fn status_shows_nodes_that_make_different_tables() -> Result<()> {
     cluster.finish()
 }
 
-/// A process that is killed on drop.
-struct Running(Child);
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        // It may have exited already.
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
 #[test]
 fn a_node_and_its_tools_speak_over_ipv6() -> Result<()> {
     TcpListener::bind((Ipv6Addr::LOCALHOST, 0)).context("this machine has no IPv6")?;
     let (_lock, directory) = (place::lock("ipv6")?, place::scratch("ipv6")?);
     let mut node = Command::new(place::binary()?);
     node.args(["serve", "--listen", "::1", "--data-dir"]).arg(directory.path());
-    let _node = Running(node.stdout(Stdio::null()).stderr(Stdio::null()).spawn()?);
+    let _node = Process(node.stdout(Stdio::null()).stderr(Stdio::null()).spawn()?);
     settle("the node on ::1", || succeed(&["status", "--ready", "--host", "::1"]))?;
     ensure!(succeed(&["status", "--host", "[::1]:7080"])?.contains("[::1]:9042"));
     let select = "SELECT rpc_address FROM system.local";

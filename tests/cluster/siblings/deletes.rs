@@ -43,8 +43,7 @@ fn at_the_drivers_default_level_a_delete_removes_the_insert_before_it() -> Resul
     for k in 1..=4 {
         client.run(&format!("INSERT INTO app.t (k, c) VALUES ({k}, 1)"))?;
     }
-    cluster.node(2).start()?;
-    cluster.wait_ready()?;
+    cluster.bring_up(2)?;
     cluster.wait_alive()?;
     let mut stale = cluster.node(2).client()?;
     for delete in [

@@ -33,10 +33,8 @@ fn versions_of_one_row_are_never_split_between_two_pages() -> Result<()> {
         loop {
             let client = &mut clients[pages.len() % 3];
             let ask = Ask {
-                level: Consistency::Quorum,
-                page_rows: Some(page_rows),
                 paging_state: state.as_deref(),
-                timestamp_us: None,
+                ..Ask::paged(Consistency::Quorum, page_rows)
             };
             let rows = client.rows_asked("SELECT c FROM app.lines WHERE p = 1", &ask)?;
             let mut page = BTreeMap::new();

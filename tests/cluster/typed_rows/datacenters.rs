@@ -27,8 +27,7 @@ async fn local_levels_use_the_data_center_of_the_first_contact_that_responds() -
         &format!("{} WITH conflict = 'merge'", DEFINITIONS[1]),
         "CREATE TABLE app.hits (who text PRIMARY KEY, n counter)",
     ])?;
-    cluster.node(0).kill()?;
-    cluster.wait_alive()?;
+    cluster.take_down(0)?;
     let nodes = cluster.addresses();
     let builder = nodes.iter().fold(Session::builder(), |it, node| it.contact(node.to_string()));
     let counts = || -> Result<Vec<u64>> {

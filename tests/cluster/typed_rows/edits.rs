@@ -306,8 +306,7 @@ async fn a_sloppy_addition_succeeds_without_any_replica() -> Result<()> {
     ensure!(matches!(removal, Err(TableError::Refused { .. })), "{removal:?}");
     rows[1].change_since(&form, union(), |it| it.tags.insert(2)).await?;
 
-    cluster.start_all()?;
-    cluster.wait_ready()?;
+    cluster.bring_up_all()?;
     for table in ["merge", "siblings"] {
         harness::cluster::settle("the handoff", || {
             let mut client = cluster.nodes()[replica].client()?;

@@ -131,8 +131,7 @@ async fn an_increment_counts_once_or_says_whether_it_may_have() -> Result<()> {
     patient?;
     ensure!(admin::counter(node, "starling_increments_repeated_total")? > 0);
 
-    cluster.node(2).kill()?;
-    cluster.wait_alive()?;
+    cluster.take_down(2)?;
     let refused = add.bind_values((10_000_i64, "/", "s"))?.at(Consistency::All);
     let refused = session.increment(refused.within(Duration::from_secs(3))).await;
     // The time limit may end while an attempt awaits its response.

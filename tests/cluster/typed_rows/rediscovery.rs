@@ -30,8 +30,7 @@ fn a_session_dials_its_contact_point_again_when_no_node_is_left() -> Result<()> 
     for step in [1, 2] {
         cluster.node(0).stop()?;
         cluster.node(0).replace_address(address(step).ip());
-        cluster.start_all()?;
-        cluster.wait_ready()?;
+        cluster.bring_up_all()?;
         let found = settle("a new connection", || Ok(runtime.block_on(row.read::<Note>())?))?;
         assert_eq!(found.newest(), Some(&note));
     }

@@ -16,7 +16,7 @@ const UP_TO_DATE: &str = "all nodes are up to date";
 #[test]
 fn every_live_node_reports_the_whole_cluster_and_names_the_nodes_that_are_down() -> Result<()> {
     let builder = Cluster::builder("cluster-views").nodes(5).set("cluster.partitions=16");
-    let builder = builder.set("cluster.nodes_min=5").without_anti_entropy();
+    let builder = builder.without_anti_entropy();
     let mut cluster = builder.start_app(&["CREATE TABLE app.t (k int PRIMARY KEY, v int)"])?;
     let nodes = cluster.addresses();
     let (live, down) = nodes.split_at(3);
@@ -40,8 +40,7 @@ fn every_live_node_reports_the_whole_cluster_and_names_the_nodes_that_are_down()
     documented_sums_have_rows(live[0])?;
     settle("the other views", || other_views_cover_all_nodes(live, down))?;
 
-    cluster.start_all()?;
-    cluster.wait_ready()?;
+    cluster.bring_up_all()?;
     settle("the hints to be delivered", || says_up_to_date(live[0]))?;
     ensure!(nodes.iter().map(|node| stored_hints(*node)).sum::<Result<u64>>()? == 0);
     settle("the handoffs to be logged", || handoffs_are_logged(&cluster, down))?;

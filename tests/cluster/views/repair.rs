@@ -30,8 +30,7 @@ fn a_difference_is_shown_until_a_repair_has_removed_it() -> Result<()> {
     for k in 0..ROWS {
         client.run_at(&format!("INSERT INTO app.t (k) VALUES ({k})"), Consistency::Quorum)?;
     }
-    cluster.start_all()?;
-    cluster.wait_ready()?;
+    cluster.bring_up_all()?;
 
     let written = partitions_with_rows(&mut client)?;
     for node in &nodes {

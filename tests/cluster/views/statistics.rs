@@ -103,8 +103,7 @@ fn the_requests_of_all_nodes_add_up_by_statement_table_and_key() -> Result<()> {
     let keys = select(&mut client, "key", "hot_keys")?;
     ensure!(keys.iter().any(|it| it.ends_with("é…") && it.len() < 210), "{keys:?}");
     cluster.define(&["DROP TABLE app.u"])?;
-    cluster.node(2).kill()?;
-    cluster.wait_alive()?;
+    cluster.take_down(2)?;
     assert_eq!(select(&mut client, "table_name", "cluster_table_stats")?, ["t"]);
     let missing = format!("The result does not include {} (down)", cluster.addresses()[2]);
     assert_eq!(client.warnings(), [missing]);

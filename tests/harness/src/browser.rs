@@ -5,13 +5,13 @@
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::IpAddr;
-use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
+use std::process::{ChildStdin, ChildStdout, Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
 
-use crate::wait;
+use crate::{Process, wait};
 
 /// Timeout for a page to show the expected text.
 const LIMIT: Duration = Duration::from_mins(1);
@@ -19,7 +19,7 @@ const LIMIT: Duration = Duration::from_mins(1);
 /// One page in a dedicated browser process.
 #[derive(Debug)]
 pub struct Browser {
-    process: Child,
+    _process: Process,
     to: ChildStdin,
     from: BufReader<ChildStdout>,
     session: Value,
@@ -51,7 +51,7 @@ impl Browser {
         let to = process.stdin.take().context("no pipe to the browser")?;
         let from = BufReader::new(process.stdout.take().context("no pipe from the browser")?);
         let (session, events) = (Value::Null, Vec::new());
-        let mut browser = Self { process, to, from, session, last: 0, events };
+        let mut browser = Self { _process: Process(process), to, from, session, last: 0, events };
         let target = browser.call("Target.createTarget", &json!({ "url": "about:blank" }))?;
         let attach = json!({ "targetId": target["targetId"], "flatten": true });
         browser.session = browser.call("Target.attachToTarget", &attach)?["sessionId"].take();
@@ -130,13 +130,5 @@ impl Browser {
             }
             self.events.push(answer);
         }
-    }
-}
-
-impl Drop for Browser {
-    fn drop(&mut self) {
-        // The browser may have exited already.
-        let _ = self.process.kill();
-        let _ = self.process.wait();
     }
 }

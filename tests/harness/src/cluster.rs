@@ -38,7 +38,9 @@ use crate::proxy::{Links, ProxyAddresses};
 use crate::transient::{Transient, forbid_retry};
 use crate::{Client, TestRng, TestSecret, admin, log};
 
-pub use converge::{MOVED_WITHIN, settle, wait_equal_at, wait_for_request, wait_settled_at};
+pub use converge::{
+    MOVED_WITHIN, settle, settle_at, wait_equal_at, wait_for_request, wait_settled_at,
+};
 pub use node::Node;
 
 /// Startup timeout, sized for a heavily loaded machine.
@@ -368,6 +370,24 @@ impl Cluster {
         self.nodes.iter_mut().filter(|node| !node.is_running()).try_for_each(Node::start)
     }
 
+    /// Starts a node, and waits until every running node is ready.
+    pub fn bring_up(&mut self, node: usize) -> Result<()> {
+        self.nodes[node].start()?;
+        self.wait_ready()
+    }
+
+    /// Like [`Self::bring_up`], for all stopped nodes at once.
+    pub fn bring_up_all(&mut self) -> Result<()> {
+        self.start_all()?;
+        self.wait_ready()
+    }
+
+    /// Kills a node, and waits until the others have marked it down.
+    pub fn take_down(&mut self, node: usize) -> Result<()> {
+        self.nodes[node].kill()?;
+        self.wait_alive()
+    }
+
     /// Kills all running nodes at once, with SIGKILL.
     pub fn kill_all(&mut self) -> Result<()> {
         for node in self.nodes.iter_mut().filter(|node| node.is_running()) {
@@ -381,8 +401,7 @@ impl Cluster {
         let host = admin::status(self.nodes[node].address())?.host.to_string();
         self.nodes[node].kill()?;
         self.nodes[node].empty()?;
-        self.nodes[node].start()?;
-        self.wait_ready()?;
+        self.bring_up(node)?;
         settle("the old member to be removed", || self.command(0, &["remove", &host]))?;
         self.wait_settled(self.running().count())
     }
@@ -461,6 +480,17 @@ impl Cluster {
         let own = self.listed.iter().map(String::as_str);
         let usual = log::PEER_LOSS.iter().copied().chain([log::LATE_GREETING, log::UNOPTIMIZED]);
         self.check_logs_allowing(&own.chain(usual).collect::<Vec<_>>())
+    }
+
+    /// Allows the warnings and errors so far that contain these phrases, but no later ones.
+    pub fn allow_logged(&mut self, phrases: &[&str]) -> Result<()> {
+        for log in self.nodes.iter().map(Node::log) {
+            let log = log?;
+            let mut lines = log::unlisted(&log, &[]);
+            lines.retain(|line| phrases.iter().any(|phrase| line.contains(phrase)));
+            self.listed.extend(lines.into_iter().map(str::to_owned));
+        }
+        Ok(())
     }
 
     /// Like [`Self::check_logs`], but allows only these phrases.

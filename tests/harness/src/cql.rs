@@ -110,6 +110,11 @@ impl Ask<'_> {
     pub fn at(level: Consistency) -> Self {
         Self { level, page_rows: None, paging_state: None, timestamp_us: None }
     }
+
+    /// A request for the first page.
+    pub fn paged(level: Consistency, page_rows: i32) -> Self {
+        Self { page_rows: Some(page_rows), ..Self::at(level) }
+    }
 }
 
 /// A BATCH request.
@@ -260,6 +265,35 @@ impl Client {
             Reply::Refused(refusal) => Err(refused(statement, ask.level, &refusal)),
             reply => bail!("{statement} at {}: wanted rows, got {reply:?}", ask.level),
         }
+    }
+
+    /// Passes each page of a SELECT to `take`.
+    pub fn for_each_page(
+        &mut self,
+        select: &str,
+        ask: &Ask<'_>,
+        mut take: impl FnMut(&Rows) -> Result<()>,
+    ) -> Result<()> {
+        let mut state: Option<Vec<u8>> = None;
+        loop {
+            let page = self.rows_asked(select, &Ask { paging_state: state.as_deref(), ..*ask })?;
+            take(&page)?;
+            state = page.paging_state;
+            if state.is_none() {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Reads a SELECT at QUORUM in pages of `page_rows`, and formats all its rows.
+    pub fn shown_in_pages(&mut self, select: &str, page_rows: i32) -> Result<Vec<String>> {
+        let mut shown = Vec::new();
+        self.for_each_page(select, &Ask::paged(Consistency::Quorum, page_rows), |page| {
+            shown.extend(page.shown()?);
+            ensure!(shown.len() < 10_000, "the pages of {select} do not end");
+            Ok(())
+        })?;
+        Ok(shown)
     }
 
     /// Executes a statement at QUORUM that must fail, and returns the error.

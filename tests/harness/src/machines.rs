@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{BufRead as _, BufReader};
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
@@ -18,7 +18,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
 use crate::wait::{self, Outcome};
-use crate::{log, place};
+use crate::{Process, log, place};
 
 /// The timeout of a command.
 const LIMIT: Duration = Duration::from_mins(2);
@@ -31,11 +31,11 @@ const MOUNTS: &str = r#"mkdir -p "$0/bin" "$0/home" "$0/starling" && touch "$0/b
 /// The machines of one test, by the last number of their address.
 #[derive(Debug)]
 pub struct Machines {
-    /// The process that holds the namespace of the bridge.
-    switch: Child,
+    services: BTreeMap<u8, Process>,
     /// The process that holds each machine's namespaces.
-    holders: BTreeMap<u8, Child>,
-    services: BTreeMap<u8, Child>,
+    holders: BTreeMap<u8, Process>,
+    /// The process that holds the namespace of the bridge.
+    switch: Process,
     directory: TempDir,
 }
 
@@ -48,7 +48,7 @@ impl Machines {
         let directory = place::scratch("machines")?;
         let switch = hold("ip link add switch type bridge && ip link set switch up", &[])?;
         let (holders, services) = (BTreeMap::new(), BTreeMap::new());
-        let mut machines = Self { switch, holders, services, directory };
+        let mut machines = Self { services, holders, switch, directory };
         for &number in numbers {
             let holder = hold(MOUNTS, &[machines.files(number), place::binary()?])?;
             let cable = format!(
@@ -77,13 +77,18 @@ impl Machines {
         wait::run(&mut self.shell(machine, line), LIMIT)
     }
 
+    /// Like [`Self::run`], but requires success and returns the standard output.
+    pub fn succeed(&self, machine: u8, line: &str) -> Result<String> {
+        wait::output(&mut self.shell(machine, line), LIMIT)
+    }
+
     /// Starts a machine's service, which is one command that runs until it is stopped.
     pub fn start(&mut self, machine: u8, line: &str) -> Result<()> {
         ensure!(!self.services.contains_key(&machine), "machine {machine} has a service");
         let log = File::options().append(true).create(true).open(self.log_path(machine))?;
         let mut command = self.shell(machine, &format!("exec {line}"));
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
-        self.services.insert(machine, command.spawn()?);
+        self.services.insert(machine, Process(command.spawn()?));
         Ok(())
     }
 
@@ -95,10 +100,8 @@ impl Machines {
 
     /// Waits until a machine's service has exited. Returns whether it has succeeded.
     pub fn wait_end(&mut self, machine: u8) -> Result<bool> {
-        let service = self.services.get_mut(&machine).context("no service")?;
-        let status = wait::until("a service to end", LIMIT, || Ok(service.try_wait()?))?;
-        self.services.remove(&machine);
-        Ok(status.success())
+        let mut service = self.services.remove(&machine).context("no service")?;
+        Ok(service.wait_end(LIMIT)?.success())
     }
 
     /// Returns the output of all services that a machine has run.
@@ -126,31 +129,20 @@ impl Machines {
     }
 }
 
-impl Drop for Machines {
-    fn drop(&mut self) {
-        let holders = self.holders.values_mut().chain([&mut self.switch]);
-        for process in self.services.values_mut().chain(holders) {
-            if let Err(error) = process.kill().and_then(|()| process.wait()) {
-                eprintln!("process {} may still run: {error}", process.id());
-            }
-        }
-    }
-}
-
 /// Makes new namespaces and runs a script in them. The returned process holds them until it is
 /// killed or its standard input is closed.
-fn hold(script: &str, arguments: &[PathBuf]) -> Result<Child> {
+fn hold(script: &str, arguments: &[PathBuf]) -> Result<Process> {
     let script = format!("{script} && echo ready && exec cat");
     let mut unshare = Command::new("unshare");
     unshare.args(["--net", "--mount", "sh", "-c", &script]).args(arguments);
-    let mut holder = unshare.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
+    let mut holder = Process(unshare.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?);
     let mut line = String::new();
     BufReader::new(holder.stdout.take().context("a pipe")?).read_line(&mut line)?;
     ensure!(line == "ready\n", "cannot make namespaces; `make test-long` skips this test then");
     Ok(holder)
 }
 
-fn enter(holder: &Child, line: &str) -> Command {
+fn enter(holder: &Process, line: &str) -> Command {
     let mut command = Command::new("nsenter");
     command.args(["--target", &holder.id().to_string(), "--net", "--mount", "sh", "-c", line]);
     command

@@ -5,7 +5,7 @@ mod outage;
 use std::fs::{self, File};
 use std::net::{IpAddr, SocketAddr, TcpStream};
 use std::path::Path;
-use std::process::{Child, Command};
+use std::process::Command;
 
 use anyhow::{Context as _, Result};
 use serde_json::{Value, json};
@@ -14,7 +14,7 @@ use ureq::Agent;
 
 use crate::cluster::READY_LIMIT;
 use crate::place::{self, Network};
-use crate::wait;
+use crate::{Process, wait};
 
 pub use outage::{Outage, OutageProxy};
 
@@ -31,7 +31,7 @@ const FILER_PORT: u16 = 8888;
 
 /// The server, which is killed on drop.
 pub struct S3Server {
-    process: Child,
+    _process: Process,
     address: IpAddr,
     agent: Agent,
     _home: TempDir,
@@ -55,9 +55,10 @@ impl S3Server {
         );
         let mut command = Command::new(place::repository().join("tests/weed"));
         command.args(options.split(' ')).current_dir(home.path());
-        let process = command.stdout(log.try_clone()?).stderr(log).spawn()?;
+        let process = Process(command.stdout(log.try_clone()?).stderr(log).spawn()?);
         let agent = Agent::config_builder().proxy(None).build().into();
-        let server = Self { process, address, agent, _home: home, _network: network, _turn: turn };
+        let server =
+            Self { _process: process, address, agent, _home: home, _network: network, _turn: turn };
         wait::until_ok("the S3 server to start", READY_LIMIT, || {
             TcpStream::connect(server.endpoint())?;
             server.write("ready", b"yes")
@@ -125,12 +126,5 @@ impl S3Server {
 
     fn url(&self, path: &str) -> String {
         format!("http://{}:{FILER_PORT}/buckets/{BUCKET}/{path}", self.address)
-    }
-}
-
-impl Drop for S3Server {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
     }
 }

@@ -12,7 +12,7 @@
 use std::fs::File;
 use std::io::{Read as _, Write as _};
 use std::os::fd::OwnedFd;
-use std::process::{Child, Command, ExitStatus};
+use std::process::{Command, ExitStatus};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::thread;
 use std::time::Duration;
@@ -22,7 +22,7 @@ use rustix::fs::{Mode, OFlags, open};
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 use rustix::termios::{Winsize, tcsetwinsize};
 
-use crate::wait;
+use crate::{Process, wait};
 
 /// Ctrl-C, as a key.
 pub const CTRL_C: &str = "\x03";
@@ -41,7 +41,7 @@ const LIMIT: Duration = Duration::from_secs(30);
 /// A program and its terminal.
 #[derive(Debug)]
 pub struct Terminal {
-    program: Child,
+    program: Process,
     keys: File,
     written: Receiver<Vec<u8>>,
     /// Output that has not been consumed yet.
@@ -79,6 +79,7 @@ impl Terminal {
             .stdout(side()?)
             .stderr(side()?)
             .spawn()
+            .map(Process)
             .context("cannot start setsid, of the package util-linux")?;
         let written = listen(person.try_clone()?)?;
         let keys = File::from(person);
@@ -141,7 +142,7 @@ impl Terminal {
 
     /// Waits for the program to exit.
     pub fn wait_end(&mut self) -> Result<ExitStatus> {
-        wait::until("the program to end", LIMIT, || Ok(self.program.try_wait()?))
+        self.program.wait_end(LIMIT)
     }
 
     /// Waits for the program to exit, and requires success.
@@ -161,14 +162,6 @@ impl Terminal {
         };
         let bytes: Vec<u8> = self.rest.drain(..whole).collect();
         self.pending.push_str(&String::from_utf8_lossy(&bytes));
-    }
-}
-
-impl Drop for Terminal {
-    fn drop(&mut self) {
-        // The program may have exited already.
-        let _ = self.program.kill();
-        let _ = self.program.wait();
     }
 }
 

@@ -146,16 +146,14 @@ fn temporary_files_are_removed_however_a_command_ends() -> Result<()> {
     }
     cluster.kill_all()?;
     assert_eq!(temporary(&cluster.nodes()[0].data_dir())?.len(), 2);
-    cluster.start_all()?;
-    cluster.wait_ready()?;
+    cluster.bring_up_all()?;
     settle("temporary files to be removed", || expect_no_temporary(&cluster))?;
 
     // A node that restarts has lost its part, so the archive must not look complete.
     settle("both nodes to be up", || done(&cluster.nodes()[0], &["backup", "--list"]))?;
     let backup = blocked_backup(&cluster.nodes()[0])?;
     cluster.node(1).kill()?;
-    cluster.node(1).start()?;
-    cluster.wait_ready()?;
+    cluster.bring_up(1)?;
     let output = backup.wait_with_output()?;
     let stderr = String::from_utf8_lossy(&output.stderr);
     ensure!(!output.status.success() && stderr.contains("the node has restarted"), "{stderr}");

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 use std::io::{BufRead as _, BufReader, Write as _};
-use std::process::{Child, ChildStdout, Stdio};
+use std::process::{ChildStdout, Stdio};
 
 use anyhow::{Context as _, Result, ensure};
 use driver::resolve::{self, CausalSet};
 use driver::{DeserializeRow, RowRef, SerializeRow, Session};
 use harness::python::Python;
-use harness::{Cluster, place};
+use harness::{Cluster, Process, place};
 use scylla::policies::load_balancing::{NodeIdentifier, SingleTargetLoadBalancingPolicy};
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
@@ -52,7 +52,7 @@ pub(super) struct RustClient {
 }
 
 pub(super) struct PythonClient {
-    process: Child,
+    process: Process,
     replies: BufReader<ChildStdout>,
 }
 
@@ -123,7 +123,7 @@ impl PythonClient {
         let mut command = python.command("python");
         command.arg("-B").arg(place::repository().join("tests/python/cart_client.py"));
         command.arg(cluster.addresses()[node].to_string());
-        let mut process = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
+        let mut process = Process(command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?);
         let replies = BufReader::new(process.stdout.take().context("stdout is piped")?);
         Ok(Self { process, replies })
     }
@@ -150,14 +150,6 @@ impl CartClient for PythonClient {
 
     fn delete(&mut self, who: i32, context: &str) -> Result<()> {
         self.request(&format!("Checkout {who} {context}")).map(drop)
-    }
-}
-
-impl Drop for PythonClient {
-    fn drop(&mut self) {
-        // It may have exited already.
-        let _ = self.process.kill();
-        let _ = self.process.wait();
     }
 }
 

@@ -2,12 +2,12 @@
 
 use std::io::{BufRead as _, BufReader};
 use std::net::IpAddr;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use harness::{TestRng, wait};
+use harness::{Process, TestRng};
 
 /// Exit timeout. A shopper finishes its current update, which may take eight attempts of one server
 /// timeout each.
@@ -17,7 +17,7 @@ const END_LIMIT: Duration = Duration::from_mins(2);
 pub(crate) struct Shoppers(Vec<Shopper>);
 
 struct Shopper {
-    process: Child,
+    process: Process,
     said: JoinHandle<Vec<String>>,
 }
 
@@ -48,24 +48,12 @@ impl Shoppers {
             drop(shopper.process.stdin.take());
         }
         let mut said = Vec::new();
-        for mut shopper in self.0.drain(..) {
-            let status =
-                wait::until("a shopper to end", END_LIMIT, || Ok(shopper.process.try_wait()?))?;
+        for mut shopper in self.0 {
+            let status = shopper.process.wait_end(END_LIMIT)?;
             ensure!(status.success(), "a shopper ended with {status}");
             said.extend(shopper.said.join().expect("a reader does not panic"));
         }
         Ok(said)
-    }
-}
-
-impl Drop for Shoppers {
-    /// Kills the shoppers that a failed test left running.
-    fn drop(&mut self) {
-        for shopper in &mut self.0 {
-            // It may have exited already.
-            let _ = shopper.process.kill();
-            let _ = shopper.process.wait();
-        }
     }
 }
 
@@ -76,7 +64,7 @@ impl Shopper {
         // Each shopper contacts a different node first.
         let hosts = nodes.iter().cycle().skip(number % nodes.len()).take(nodes.len());
         command.args(hosts.map(ToString::to_string));
-        let mut process = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
+        let mut process = Process(command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?);
         let stdout = process.stdout.take().context("stdout is piped")?;
         let said =
             thread::spawn(move || BufReader::new(stdout).lines().map_while(Result::ok).collect());

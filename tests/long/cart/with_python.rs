@@ -38,8 +38,7 @@ fn python_and_rust_lose_no_item_and_increments_are_exact_while_nodes_are_killed(
     for node in 0..3 {
         cluster.node(node).kill()?;
         thread::sleep(AWAY);
-        cluster.start_all()?;
-        cluster.wait_ready()?;
+        cluster.bring_up_all()?;
         total = wait_for_hits(&cluster, total + 100)?;
     }
 

@@ -19,8 +19,7 @@ fn a_single_node_killed_repeatedly_keeps_every_acknowledged_write() -> Result<()
         for _ in 0..kills()? {
             writers.wait_progress()?;
             cluster.node(0).kill()?;
-            cluster.node(0).start()?;
-            cluster.wait_ready()?;
+            cluster.bring_up(0)?;
         }
         writers.wait_progress()
     })?;
@@ -42,8 +41,7 @@ fn random_nodes_killed_repeatedly_under_a_mixed_load_lose_nothing() -> Result<()
                 // Otherwise the node is back before its peers notice.
                 writers.wait_progress()?;
             }
-            cluster.node(victim).start()?;
-            cluster.wait_ready()?;
+            cluster.bring_up(victim)?;
         }
         writers.wait_progress()
     })?;
@@ -59,8 +57,7 @@ fn three_nodes_killed_at_once_keep_every_acknowledged_write() -> Result<()> {
         for _ in 0..kills()?.div_ceil(4) {
             writers.wait_progress()?;
             cluster.kill_all()?;
-            cluster.start_all()?;
-            cluster.wait_ready()?;
+            cluster.bring_up_all()?;
         }
         writers.wait_progress()
     })?;

@@ -100,19 +100,6 @@ pub(crate) fn read_back_at(
     level: Consistency,
     mut take: impl FnMut(&Rows, usize) -> Result<()>,
 ) -> Result<()> {
-    let mut state: Option<Vec<u8>> = None;
-    loop {
-        let ask = Ask {
-            level,
-            page_rows: Some(PAGE_ROWS),
-            paging_state: state.as_deref(),
-            timestamp_us: None,
-        };
-        let rows = client.rows_asked(select, &ask)?;
-        (0..rows.count()).try_for_each(|row| take(&rows, row))?;
-        state = rows.paging_state;
-        if state.is_none() {
-            return Ok(());
-        }
-    }
+    let take_page = |rows: &Rows| (0..rows.count()).try_for_each(|row| take(rows, row));
+    client.for_each_page(select, &Ask::paged(level, PAGE_ROWS), take_page)
 }

@@ -134,6 +134,5 @@ fn cut(cluster: &mut Cluster, victims: &[usize], mut tear: impl FnMut() -> Tear)
     for victim in victims {
         cluster.node(*victim).restore_power()?;
     }
-    cluster.start_all()?;
-    cluster.wait_ready()
+    cluster.bring_up_all()
 }

@@ -23,8 +23,7 @@ fn a_rolled_back_directory_is_detected_through_peers_and_serves_no_stale_data() 
     write(&mut cluster.nodes()[0].client()?, 0)?;
     cluster.node(VICTIM).stop()?;
     cluster.node(VICTIM).back_up()?;
-    cluster.node(VICTIM).start()?;
-    cluster.wait_ready()?;
+    cluster.bring_up(VICTIM)?;
     cluster.wait_alive()?;
     let before = admin::status(cluster.nodes()[VICTIM].address())?.store;
     let (begun, mut last) = (wait::now(), 0);
@@ -35,8 +34,7 @@ fn a_rolled_back_directory_is_detected_through_peers_and_serves_no_stale_data() 
     }
     cluster.node(VICTIM).kill()?;
     cluster.node(VICTIM).go_back()?;
-    cluster.node(VICTIM).start()?;
-    cluster.wait_ready()?;
+    cluster.bring_up(VICTIM)?;
     let node = &cluster.nodes()[VICTIM];
     let rows = node.client()?.rows_at("SELECT v FROM app.t", Consistency::One)?;
     ensure!(rows.count() == usize::try_from(ROWS)?, "{} rows", rows.count());

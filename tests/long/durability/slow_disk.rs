@@ -71,8 +71,7 @@ fn rows_that_are_not_cached_are_read_and_changed_through_the_disk_pool() -> Resu
     in_parallel(&cluster, fill)?;
     // A restart empties the memtables and the caches.
     cluster.kill_all()?;
-    cluster.start_all()?;
-    cluster.wait_ready()?;
+    cluster.bring_up_all()?;
     cluster.wait_alive()?;
     in_parallel(&cluster, change_and_read)?;
     for node in cluster.addresses() {

@@ -26,8 +26,7 @@ fn leave_and_restart(cluster: &mut Cluster) -> Result<()> {
     cluster.wait_settled(3)?;
     wait_writing(cluster, 2)?;
     cluster.node(2).stop()?;
-    cluster.node(2).start()?;
-    cluster.wait_ready()?;
+    cluster.bring_up(2)?;
     wait::until_ok("all nodes to be up", READY_LIMIT, || {
         (0..3).try_for_each(|node| cluster.command(node, &["status"]).map(drop))
     })
@@ -36,8 +35,7 @@ fn leave_and_restart(cluster: &mut Cluster) -> Result<()> {
 #[test]
 fn the_python_driver_writes_no_row_twice_while_nodes_leave_and_restart() -> Result<()> {
     let driver = Python::with(python::DRIVER)?;
-    let builder =
-        Cluster::builder("departures").shipped_timeouts().nodes(4).set("cluster.nodes_min=4");
+    let builder = Cluster::builder("departures").shipped_timeouts().nodes(4);
     let mut cluster = builder.start_app(&["CREATE TABLE app.t (k int PRIMARY KEY)"])?;
     let directory = place::scratch("departures-client")?;
     let stop = directory.path().join("stop");
@@ -64,9 +62,7 @@ fn a_node_that_is_stopped_during_its_join_leaves_no_member_behind() -> Result<()
     // The join waits for a majority of the seeds.
     cluster.nodes()[1..3].iter().try_for_each(Node::pause)?;
     cluster.node(3).start()?;
-    wait::until("the metadata", READY_LIMIT, || {
-        Ok(cluster.nodes()[3].log()?.contains("installed new cluster metadata").then_some(()))
-    })?;
+    cluster.nodes()[3].wait_logged("installed new cluster metadata")?;
     cluster.node(3).signal("TERM")?;
     cluster.nodes()[1..3].iter().try_for_each(Node::resume)?;
     ensure!(cluster.node(3).wait_end(MOVED_WITHIN)?.success());

@@ -1,8 +1,7 @@
 //! Cleanup drops a large ring partition as one range, and the node can stream it in again.
 
 use anyhow::{Result, ensure};
-use harness::cluster::MOVED_WITHIN;
-use harness::{Cluster, Consistency, Node, wait};
+use harness::{Cluster, Consistency, Node};
 
 use super::application::DEFINITIONS;
 
@@ -40,10 +39,8 @@ fn large_partitions_are_dropped_at_once_and_fetched_again() -> Result<()> {
         let given = cluster.total("starling_moved_rows_given_total")?;
         let committed = cluster.total("starling_commit_bytes_total")?;
         replicate(&cluster, 1)?;
-        wait::until("two copies of each row to be dropped", MOVED_WITHIN, || {
-            let given = cluster.total("starling_moved_rows_given_total")? - given;
-            Ok((given == 2 * ROWS).then_some(()))
-        })?;
+        let given = given + 2 * ROWS;
+        cluster.wait_total("starling_moved_rows_given_total", given..=given)?;
         // Every key has at least 16 bytes, for its table and its token.
         let committed = cluster.total("starling_commit_bytes_total")? - committed;
         ensure!(committed < 16 * ROWS, "{committed} bytes were committed: rows went one by one");

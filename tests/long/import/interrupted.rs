@@ -90,8 +90,7 @@ fn no_sibling_is_doubled_when_a_node_is_killed() -> Result<()> {
     cluster.node(2).pause()?;
     std::thread::sleep(std::time::Duration::from_millis(500));
     cluster.node(2).kill()?;
-    cluster.node(2).start()?;
-    cluster.wait_ready()?;
+    cluster.bring_up(2)?;
     ensure!(running.wait()?.success(), "the import has failed");
     ensure_copied(&cluster, "u")?;
     cluster.finish()

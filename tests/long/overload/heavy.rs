@@ -106,22 +106,13 @@ pub(super) fn verify(clients: &[HeavyClient]) -> Result<()> {
 
 /// Returns the numbers in the column `marks` of all rows.
 fn marks(client: &mut Client, select: &str) -> Result<BTreeSet<usize>> {
-    let (mut found, mut place) = (BTreeSet::new(), None);
-    loop {
-        let ask = Ask {
-            level: Consistency::All,
-            page_rows: Some(1_000),
-            paging_state: place.as_deref(),
-            timestamp_us: None,
-        };
-        let rows = client.rows_asked(select, &ask).context(select.to_owned())?;
+    let mut found = BTreeSet::new();
+    client.for_each_page(select, &Ask::paged(Consistency::All, 1_000), |rows| {
         for row in 0..rows.count() {
             let marks = rows.text_set(row, "marks")?;
             found.extend(marks.iter().filter_map(|mark| mark.parse::<usize>().ok()));
         }
-        place = rows.paging_state;
-        if place.is_none() {
-            return Ok(found);
-        }
-    }
+        Ok(())
+    })?;
+    Ok(found)
 }

@@ -46,8 +46,7 @@ fn a_missed_row_is_sent_once_whichever_nodes_have_hints() -> Result<()> {
 pub(super) fn crashes(cluster: &mut Cluster, clients: &Clients) -> Result<()> {
     cluster.node(0).kill()?;
     let before = Work::of(cluster, clients)?;
-    cluster.node(0).start()?;
-    cluster.wait_ready()?;
+    cluster.bring_up(0)?;
     catches_up(cluster, "SIGKILL")?;
     Work::of(cluster, clients)?.check_since(&before).map(drop)
 }
@@ -63,8 +62,7 @@ pub(super) fn misses(
     cluster.wait_alive_count(2)?;
     let (before, missed) = (Work::of(cluster, clients)?, rows.len() as u64);
     clients.write_all(rows.clone(), 1)?;
-    cluster.node(2).start()?;
-    cluster.wait_ready()?;
+    cluster.bring_up(2)?;
     clients.overwriting(rows.end, per_second, || {
         catches_up(cluster, &format!("{missed} missed writes"))
     })?;

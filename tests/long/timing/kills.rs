@@ -26,8 +26,7 @@ fn a_killed_node_is_marked_down_by_all_nodes_in_time() -> Result<()> {
         let took = killed_at.elapsed();
         eprintln!("SIGKILL seen by everyone after {took:?}");
         longest = longest.max(took);
-        cluster.node(victim).start()?;
-        cluster.wait_ready()?;
+        cluster.bring_up(victim)?;
     }
     eprintln!("{ROUNDS} kills, the slowest seen by everyone after {longest:?}");
     ensure!(longest < 3 * SEEN, "seen after {longest:?}");

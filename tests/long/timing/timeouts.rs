@@ -5,14 +5,14 @@
 
 use std::fs;
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use harness::cluster::settle;
 use harness::cql::code::{READ_TIMEOUT, WRITE_TIMEOUT};
 use harness::cql::{Ask, frame_bytes, opcode, query_body};
-use harness::{Client, Cluster, Consistency, Node, wait};
+use harness::{Client, Cluster, Consistency, Node, Process, wait};
 
 /// [`SlowFsync`] delays only one commit thread.
 const ONE_LANE: &str = "store.commit_lanes=1";
@@ -141,7 +141,8 @@ fn delays(took: Duration, delay: Duration) -> u128 {
 
 /// Delays every `fdatasync` of a node until it is dropped.
 struct SlowFsync {
-    strace: Child,
+    /// The kernel detaches a tracer that dies, and the thread continues.
+    strace: Process,
     /// The status file of the commit thread.
     status: PathBuf,
 }
@@ -158,7 +159,7 @@ impl SlowFsync {
         strace.args(["-qq", "-o", "/dev/null", "-e", "trace=fdatasync", "-e"]);
         strace.arg(format!("inject=fdatasync:delay_exit={}", delay.as_micros()));
         let strace = strace.arg("-p").arg(commit.file_name()).stdin(Stdio::null()).spawn()?;
-        let slow = Self { strace, status: commit.path().join("status") };
+        let slow = Self { strace: Process(strace), status: commit.path().join("status") };
         settle("strace to attach", || {
             let status = fs::read_to_string(&slow.status)?;
             ensure!(
@@ -181,12 +182,5 @@ impl SlowFsync {
             ensure!(is_still && status.contains("tracing stop"), "the commit thread runs");
             Ok(())
         })
-    }
-}
-
-impl Drop for SlowFsync {
-    fn drop(&mut self) {
-        // The kernel detaches a tracer that dies, and the thread continues.
-        let _ = self.strace.kill().and_then(|()| self.strace.wait());
     }
 }

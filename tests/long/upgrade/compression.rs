@@ -20,7 +20,7 @@ fn two_data_centers_compress_once_both_have_left_the_previous_release() -> Resul
 fn upgrade_two_data_centers(release: &str) -> Result<()> {
     let (previous, _directory) = released(release)?;
     let builder = cluster_of(&previous).nodes(2).seeds(1).behind_proxies();
-    let builder = builder.set("cluster.nodes_min=2").set("cluster.partitions=16");
+    let builder = builder.set("cluster.partitions=16");
     let mut cluster = builder.set_on(1, "node.datacenter=west").start()?;
     cluster.wait_alive()?;
     for (keyspace, datacenter) in [("on0", "datacenter1"), ("on1", "west")] {

@@ -43,8 +43,7 @@ fn a_schema_that_the_second_release_let_grow_too_large_can_shrink() -> Result<()
         Ok((is_accepted || !matches!(reply, Reply::Refused(_))).then_some(()))
     })?;
     stop_and_install(&mut cluster)?;
-    cluster.start_all()?;
-    cluster.wait_ready()?;
+    cluster.bring_up_all()?;
     wait::until_ok("the large value to be chosen", READY_LIMIT, || {
         let refusal = cluster.node(0).client()?.refusal(&commented("small", 0))?;
         ensure!(refusal.message.contains("the schema would exceed its limit"), "{refusal:?}");

@@ -128,8 +128,7 @@ fn either_release_repairs_differences_in_both_directions() -> Result<()> {
     let nodes = cluster.addresses();
     for initiator in 0..2 {
         for (writer, absent) in [(0, 1), (1, 0)] {
-            cluster.node(absent).kill()?;
-            cluster.wait_alive()?;
+            cluster.take_down(absent)?;
             let c = 2_000 * initiator + 1_000 * writer;
             let delete = format!("DELETE FROM app.queue WHERE k = 0 AND c = {c}");
             for statement in [delete, insert(c + 301), insert(c + 601)] {
@@ -149,7 +148,7 @@ fn either_release_repairs_differences_in_both_directions() -> Result<()> {
 #[test]
 fn gc_grace_seconds_takes_effect_when_the_last_node_is_upgraded() -> Result<()> {
     let (previous, _directory) = released(FOURTH)?;
-    let mut cluster = cluster_of(&previous).nodes(2).set("cluster.nodes_min=2").start()?;
+    let mut cluster = cluster_of(&previous).nodes(2).start()?;
     cluster.define(&[
         "CREATE KEYSPACE app WITH replication = \
          {'class': 'SimpleStrategy', 'replication_factor': 2}",
@@ -166,10 +165,7 @@ fn gc_grace_seconds_takes_effect_when_the_last_node_is_upgraded() -> Result<()> 
             restart_with(&mut cluster, 1, &previous)?;
         }
     }
-    settle("the purge", || {
-        ensure!(cluster.total("starling_purged_rows_total")? >= 2);
-        Ok(())
-    })?;
+    cluster.wait_total("starling_purged_rows_total", 2..)?;
     cluster.finish()
 }
 

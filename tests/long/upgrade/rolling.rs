@@ -40,8 +40,7 @@ fn an_unfinished_upgrade_to_the_previous_release_continues_to_this_one() -> Resu
     let builder = Cluster::builder("upgrade-unfinished").program(&previous);
     let mut cluster = builder.build()?;
     cluster.node(1).replace_program(fourth);
-    cluster.start_all()?;
-    cluster.wait_ready()?;
+    cluster.bring_up_all()?;
     under_load(cluster, |cluster| (0..3).try_for_each(|node| restart_with(cluster, node, &current)))
 }
 

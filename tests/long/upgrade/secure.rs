@@ -26,10 +26,7 @@ fn over_tls_an_older_release_is_refused_and_the_fourth_one_is_accepted() -> Resu
     cluster.node(0).stop()?;
     cluster.node(0).replace_program(place::binary()?);
     cluster.node(0).start()?;
-    settle("the refusal", || {
-        ensure!(cluster.node(0).log()?.contains(WAY_OUT));
-        Ok(())
-    })?;
+    cluster.node(0).wait_logged(WAY_OUT)?;
     (0..2).try_for_each(|node| restart_with(&mut cluster, node, &previous))?;
     for upgraded in 0..2 {
         restart_with(&mut cluster, upgraded, &place::binary()?)?;

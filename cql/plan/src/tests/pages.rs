@@ -4,25 +4,19 @@ use std::num::NonZeroU32;
 
 use bytes::Bytes;
 use proptest::prelude::*;
-use repair::version::{Expiry, Siblings};
+use repair::version::Expiry;
 use schema::{KeyRange, Order, RowCopy};
 
+use super::walks::Stored;
 use crate::fixture::{Fixture, NOW_US, hex, one_write, row, shown, small, values, version};
 use crate::{
     BindContext, DamagedKey, Guardrail, Guardrails, Page, PageOp, Plan, PlanError,
     ReadPartitionPlan, SealError,
 };
 
-/// A partition of `app.lines` as a replica stores it.
-struct Stored {
-    fixture: Fixture,
-    /// In key order.
-    rows: Vec<(Bytes, Siblings)>,
-}
-
 impl Stored {
     /// Builds rows with c = 0, 1, … and the given number of versions each. `v` is `c.version`.
-    fn new(versions: &[usize]) -> Self {
+    fn partition(versions: &[usize]) -> Self {
         let fixture = Fixture::new();
         let v = fixture.snapshot.table("app", "lines").unwrap().column("v").unwrap().id.0;
         let stored = |(c, count): (usize, &usize)| {
@@ -32,28 +26,12 @@ impl Stored {
                 let value = format!("{c}.{n}");
                 version(n as u64 + 1, &[(v, value.as_bytes(), Expiry::Never)])
             };
-            (write.key.as_bytes().clone(), row(9, (0..*count).map(one).collect()))
+            let row = row(9, (0..*count).map(one).collect());
+            (write.key.as_bytes().clone(), RowCopy::Siblings(row))
         };
         let mut rows: Vec<_> = versions.iter().enumerate().map(stored).collect();
         rows.sort_by(|one, other| one.0.cmp(&other.0));
         Self { fixture, rows }
-    }
-
-    /// Simulates a round. Returns at most `round_max` rows and the key to resume after.
-    fn answer(
-        &self,
-        range: &KeyRange,
-        order: Order,
-        round_max: usize,
-    ) -> (Vec<(Bytes, RowCopy)>, Option<Bytes>) {
-        let inside = self.rows.iter().filter(|(key, _)| range.contains(key)).cloned();
-        let mut rows: Vec<_> = inside.map(|(key, row)| (key, RowCopy::Siblings(row))).collect();
-        if order == Order::Reverse {
-            rows.reverse();
-        }
-        let resume_after = rows.get(round_max.wrapping_sub(1)).map(|(key, _)| key.clone());
-        rows.truncate(round_max);
-        (rows, resume_after)
     }
 
     /// Returns one page and its number of rounds. Each round returns at most `round_max` rows.
@@ -75,27 +53,12 @@ impl Stored {
         }
         (page.finish(), rounds)
     }
-
-    /// Returns the rows of all pages as text.
-    fn pages(&self, text: &str, size: u32, round_max: usize) -> Vec<Vec<String>> {
-        let mut pages = Vec::new();
-        let mut state: Option<Vec<u8>> = None;
-        loop {
-            let (page, _) = self.page(text, size, state.as_deref(), round_max);
-            pages.push(texts(&page));
-            assert!(pages.len() < 1_000, "too many pages");
-            state = page.paging_state().map(<[u8]>::to_vec);
-            if state.is_none() {
-                return pages;
-            }
-        }
-    }
 }
 
 #[test]
 fn an_in_reads_its_first_partition_alone_while_that_fills_the_limit() {
-    let full = Stored::new(&[1, 1, 1]);
-    let short = Stored::new(&[1]);
+    let full = Stored::partition(&[1, 1, 1]);
+    let short = Stored::partition(&[1]);
     let text = "SELECT v FROM lines WHERE p IN (1, 2, 3) LIMIT 2";
     let prepared = full.fixture.prepare(text).unwrap();
     // Returns the number of partitions that each round would be joined with, including its own.
@@ -134,12 +97,12 @@ proptest! {
         is_reverse: bool,
         round_max in 1..6_usize,
     ) {
-        let stored = Stored::new(&versions);
+        let stored = Stored::partition(&versions);
         let limit_text = limit.map(|limit| format!(" LIMIT {limit}")).unwrap_or_default();
         // `lines.c` is declared DESC, so ASC is the reverse order.
         let by = if is_reverse { "ASC" } else { "DESC" };
         let text = format!("SELECT v FROM lines WHERE p = 1 ORDER BY c {by}{limit_text}");
-        let pages = stored.pages(&text, size, round_max);
+        let (pages, _) = stored.pages(&text, size, round_max);
 
         let mut numbers: Vec<usize> = (0..versions.len()).collect();
         if !is_reverse {
@@ -166,15 +129,15 @@ proptest! {
     fn count_reads_to_the_end_and_has_one_page(
         versions in prop::collection::vec(0..5_usize, 0..12), size in small(), round_max in 1..6_usize,
     ) {
-        let stored = Stored::new(&versions);
-        let pages = stored.pages("SELECT count(*) FROM lines WHERE p = 1 LIMIT 3", size, round_max);
+        let stored = Stored::partition(&versions);
+        let (pages, _) = stored.pages("SELECT count(*) FROM lines WHERE p = 1 LIMIT 3", size, round_max);
         prop_assert_eq!(pages, [[versions.iter().sum::<usize>().to_string()]]);
     }
 }
 
 #[test]
 fn a_full_last_page_is_followed_by_an_empty_one() {
-    let stored = Stored::new(&[1; 10]);
+    let stored = Stored::partition(&[1; 10]);
     let text = "SELECT v FROM lines WHERE p = 1";
     for (text, size, wanted) in [
         (text, 11, &[10][..]),
@@ -196,7 +159,7 @@ fn a_full_last_page_is_followed_by_an_empty_one() {
         ("SELECT DISTINCT p FROM lines", 1, &[1, 0]),
         ("SELECT count(*) FROM lines", 1, &[1]),
     ] {
-        let sizes: Vec<_> = stored.pages(text, size, 100).iter().map(Vec::len).collect();
+        let sizes: Vec<_> = stored.pages(text, size, 100).0.iter().map(Vec::len).collect();
         assert_eq!(sizes, wanted, "{text}, in pages of {size}");
     }
     let (_, rounds) = stored.page(text, 10, None, 100);
@@ -225,14 +188,14 @@ fn a_full_page_of_local_rows_is_followed_by_an_empty_one() {
 
 #[test]
 fn a_page_is_no_longer_than_the_server_allows() {
-    let mut stored = Stored::new(&[1; 10]);
+    let mut stored = Stored::partition(&[1; 10]);
     stored.fixture.limits.page_rows_max = 3;
-    assert_eq!(stored.pages("SELECT v FROM lines WHERE p = 1", 100, 100).len(), 4);
+    assert_eq!(stored.pages("SELECT v FROM lines WHERE p = 1", 100, 100).0.len(), 4);
 }
 
 #[test]
 fn an_unpaged_request_returns_all_rows_or_an_error() {
-    let mut stored = Stored::new(&[1; 10]);
+    let mut stored = Stored::partition(&[1; 10]);
     stored.fixture.limits.page_rows_max = 3;
     let text = "SELECT v FROM lines WHERE p = 1";
     let (page, rounds) = stored.page(text, 0, None, 100);
@@ -249,13 +212,13 @@ fn an_unpaged_request_returns_all_rows_or_an_error() {
 
 #[test]
 fn a_page_of_large_values_ends_early() {
-    let mut stored = Stored::new(&[1; 4]);
+    let mut stored = Stored::partition(&[1; 4]);
     let v = stored.fixture.snapshot.table("app", "lines").unwrap().column("v").unwrap().id.0;
     let great = vec![b'x'; 3 << 20];
     for (_, row_) in &mut stored.rows {
-        *row_ = row(1, vec![version(1, &[(v, &great, Expiry::Never)])]);
+        *row_ = RowCopy::Siblings(row(1, vec![version(1, &[(v, &great, Expiry::Never)])]));
     }
-    let pages = stored.pages("SELECT v FROM lines WHERE p = 1", 100, 100);
+    let (pages, _) = stored.pages("SELECT v FROM lines WHERE p = 1", 100, 100);
     assert_eq!(pages.iter().map(Vec::len).collect::<Vec<_>>(), [2, 2]);
 }
 
@@ -265,7 +228,7 @@ fn the_first_row_behind_many_deleted_ones_is_found_in_few_rounds() {
         let mut versions = vec![0; deleted];
         // `lines.c` is declared DESC.
         versions.insert(0, 1);
-        let stored = Stored::new(&versions);
+        let stored = Stored::partition(&versions);
         let (page, rounds) =
             stored.page("SELECT v FROM lines WHERE p = 1 LIMIT 1", 100, None, 9_999);
         assert_eq!(texts(&page), ["0.0"], "behind {deleted}");
@@ -275,7 +238,7 @@ fn the_first_row_behind_many_deleted_ones_is_found_in_few_rounds() {
 
 #[test]
 fn a_page_at_its_deadline_returns_its_rows_unless_it_is_empty() {
-    let stored = Stored::new(&[1, 0, 0, 0, 1]);
+    let stored = Stored::partition(&[1, 0, 0, 0, 1]);
     let begin = |size| {
         let page_size = NonZeroU32::new(size);
         let request = BindContext { page_size, ..stored.fixture.request() };
@@ -310,7 +273,7 @@ fn a_page_at_its_deadline_returns_its_rows_unless_it_is_empty() {
 
 #[test]
 fn a_paging_state_belongs_to_its_statement_and_its_partition() {
-    let stored = Stored::new(&[1; 10]);
+    let stored = Stored::partition(&[1; 10]);
     let text = "SELECT v FROM lines WHERE p = 1";
     let (page, _) = stored.page(text, 3, None, 100);
     let state = page.paging_state().unwrap().to_vec();
@@ -347,7 +310,7 @@ fn forged() -> PlanError {
 
 #[test]
 fn the_paging_state_encoding_is_stable() {
-    let stored = Stored::new(&[1; 3]);
+    let stored = Stored::partition(&[1; 3]);
     let (page, _) = stored.page("SELECT v FROM lines WHERE p = 1 LIMIT 3", 2, None, 100);
     assert_eq!(hex(page.paging_state().unwrap()), GOLDEN_STATE);
 }
@@ -362,7 +325,7 @@ const GOLDEN_STATE: &str = concat!(
 
 #[test]
 fn a_key_that_cannot_be_read_is_an_error_and_not_a_panic() {
-    let stored = Stored::new(&[]);
+    let stored = Stored::partition(&[]);
     let Ok(Plan::ReadPartition(plan)) = stored.fixture.plan("SELECT v FROM lines WHERE p = 1")
     else {
         panic!("a range")
@@ -375,7 +338,7 @@ fn a_key_that_cannot_be_read_is_an_error_and_not_a_panic() {
 
 #[test]
 fn a_page_warns_about_large_partitions_and_many_deleted_rows() {
-    let mut stored = Stored::new(&[1, 0, 1, 0, 0, 1]);
+    let mut stored = Stored::partition(&[1, 0, 1, 0, 0, 1]);
     let page = |stored: &Stored| {
         stored.page("SELECT v FROM lines WHERE p = 1", 100, None, 2).0.warnings().to_vec()
     };
@@ -394,7 +357,7 @@ fn a_page_warns_about_large_partitions_and_many_deleted_rows() {
         |all| &mut all.deleted_rows,
     ];
     for of in guardrails {
-        let mut stored = Stored::new(&[1, 0, 0, 1]);
+        let mut stored = Stored::partition(&[1, 0, 0, 1]);
         of(&mut stored.fixture.limits.guardrails).max = 1;
         let Ok(Plan::ReadPartition(mut plan)) =
             stored.fixture.plan("SELECT v FROM lines WHERE p = 1")

@@ -1,7 +1,9 @@
 use ring::register::ChangeId;
 
 use super::*;
-use crate::testing::{after, create_table, drop_table, formed, golden, host, keyspace, member};
+use crate::testing::{
+    after, alter_table, create_table, drop_table, formed, golden, host, keyspace, member,
+};
 use crate::{Leaving, TableOptions};
 
 fn replicated(replication_factor: u8) -> Strategy {
@@ -11,8 +13,7 @@ fn replicated(replication_factor: u8) -> Strategy {
 fn set_cdc(value: bool) -> MetadataChange {
     let others = BTreeMap::from([(CDC.to_owned(), value.to_string())]);
     let alteration = Alteration::Options(TableOptions { others, ..TableOptions::default() });
-    let (keyspace, name) = ("app".to_owned(), "t".to_owned());
-    MetadataChange::AlterTable { keyspace, name, alteration, if_exists: false }
+    alter_table("t", alteration)
 }
 
 fn with_log(change: MetadataChange) -> MetadataChange {

@@ -5,7 +5,8 @@ use ring::register::ChangeId;
 use super::*;
 use crate::access::{Access, AccessError, Actor, Permission, Resource, RoleChange, RoleOptions};
 use crate::testing::{
-    after, create_rich_table, create_table, create_type, drop_table, golden, index_spec,
+    after, alter_table, create_rich_table, create_table, create_type, drop_table, golden,
+    index_spec,
 };
 use crate::tests::cluster;
 use crate::{
@@ -26,18 +27,13 @@ fn drop_index(table: &str, name: &str, if_exists: bool) -> MetadataChange {
     MetadataChange::DropIndex { keyspace, table, name, if_exists }
 }
 
-fn alter(table: &str, alteration: Alteration) -> MetadataChange {
-    let (keyspace, name) = ("app".to_owned(), table.to_owned());
-    MetadataChange::AlterTable { keyspace, name, alteration, if_exists: false }
-}
-
 fn add_column(name: &str, ty: CqlType) -> MetadataChange {
     let columns = vec![(name.to_owned(), ColumnKind::Regular, ty)];
-    alter("t", Alteration::Add { columns, if_not_exists: false })
+    alter_table("t", Alteration::Add { columns, if_not_exists: false })
 }
 
 fn drop_column(name: &str) -> MetadataChange {
-    alter("t", Alteration::Drop { columns: vec![name.to_owned()], if_exists: false })
+    alter_table("t", Alteration::Drop { columns: vec![name.to_owned()], if_exists: false })
 }
 
 /// Adds a column to `app.t`, and an unnamed index on it.
@@ -129,7 +125,7 @@ fn an_indexed_column_is_neither_dropped_nor_renamed() {
     let of_key = create_index(IndexSpec { table, column, ty: CqlType::Int, ..named("j") });
     let value = cluster(&[create_type(), create_rich_table(), create_index(named("i")), of_key]);
     let columns = vec![("c".to_owned(), "d".to_owned())];
-    let rename = alter("rich", Alteration::Rename { columns, if_exists: false });
+    let rename = alter_table("rich", Alteration::Rename { columns, if_exists: false });
     assert_eq!(
         [refusal(&value, &drop_column("v")), refusal(&value, &rename)],
         [

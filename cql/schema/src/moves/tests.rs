@@ -8,7 +8,9 @@ use proptest::strategy::Strategy as Generator;
 use ring::register::ChangeId;
 use ring::{HostId, StoreId, Strategy};
 
-use crate::testing::{after, create_rich_table, create_type, founded, golden, keyspace, member};
+use crate::testing::{
+    after, create_keyspace, create_rich_table, create_type, founded, golden, keyspace, member,
+};
 use crate::tests::refusal;
 use crate::{
     ChangeDeclined, ChangeError, ClusterMetadata, Leaving, Member, MetadataChange, Snapshot,
@@ -17,10 +19,7 @@ use crate::{
 /// A cluster of `nodes` members with three acceptors and a keyspace with replication factor 3.
 fn cluster(nodes: u8) -> ClusterMetadata {
     let joins = (2..=nodes).map(|number| MetadataChange::Join(member(number)));
-    let strategy = Strategy::Simple { replication_factor: 3 };
-    let keyspace = keyspace("app", strategy);
-    let create = MetadataChange::CreateKeyspace { keyspace, if_not_exists: false };
-    after(founded(1), &joins.chain([create]).collect::<Vec<_>>())
+    after(founded(1), &joins.chain([create_keyspace("app", 3)]).collect::<Vec<_>>())
 }
 
 fn stand(number: u8, leaving: Option<Leaving>) -> MetadataChange {

@@ -1,10 +1,9 @@
 //! Tests of the limits on the size of the schema.
 
-use ring::Strategy;
 use ring::register::ChangeId;
 
 use super::*;
-use crate::testing::{after, create_table, drop_table, formed, keyspace, member};
+use crate::testing::{after, create_keyspace, create_table, drop_table, formed, member};
 use crate::{
     Alteration, ChangeDeclined, ChangeError, ClaimRule, ClusterMetadata, ColumnKind,
     MetadataChange, TableOptions, TableSpec, TypeAlteration,
@@ -13,8 +12,7 @@ use crate::{
 const MIB: usize = 1 << 20;
 
 fn empty() -> ClusterMetadata {
-    let keyspace = keyspace("app", Strategy::Simple { replication_factor: 3 });
-    after(formed(), &[MetadataChange::CreateKeyspace { keyspace, if_not_exists: false }])
+    after(formed(), &[create_keyspace("app", 3)])
 }
 
 fn table(name: &str, edit: impl FnOnce(&mut TableSpec)) -> MetadataChange {

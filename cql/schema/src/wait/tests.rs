@@ -4,7 +4,7 @@ use ring::Strategy;
 use ring::register::ChangeId;
 
 use super::*;
-use crate::testing::{after, create_table, drop_table, formed, keyspace};
+use crate::testing::{after, alter_table, create_table, drop_table, formed, keyspace};
 use crate::{Alteration, ChangeDeclined, ClusterMetadata, MetadataChange, TableOptions};
 
 const TABLE: TableId = TableId(0);
@@ -21,8 +21,7 @@ fn created(conflict: Conflict) -> ClusterMetadata {
 fn altered(value: ClusterMetadata, grace_s: u32) -> ClusterMetadata {
     let others = BTreeMap::from([("gc_grace_seconds".to_owned(), grace_s.to_string())]);
     let alteration = Alteration::Options(TableOptions { others, ..TableOptions::default() });
-    let (keyspace, name) = ("app".to_owned(), "t".to_owned());
-    after(value, &[MetadataChange::AlterTable { keyspace, name, alteration, if_exists: false }])
+    after(value, &[alter_table("t", alteration)])
 }
 
 fn followed(value: ClusterMetadata, now_s: i64) -> ClusterMetadata {

@@ -101,9 +101,9 @@ impl SiblingCounts {
 
 #[cfg(test)]
 mod tests {
-    use ring::{Strategy, Token};
-    use schema::testing::{after, create_table, formed, keyspace};
-    use schema::{MetadataChange, TableEpoch};
+    use ring::Token;
+    use schema::TableEpoch;
+    use schema::testing::{after, create_keyspace, create_table, formed};
 
     use super::*;
     use crate::store::engine::{Batch, Durability};
@@ -113,9 +113,7 @@ mod tests {
     fn a_large_table_is_scanned_in_part_and_a_small_one_in_full() {
         let (engine, mut batch) = (MemoryDisk::new().open(), Batch::default());
         let mut tables = VecDeque::new();
-        let keyspace = keyspace("app", Strategy::Simple { replication_factor: 1 });
-        let create = MetadataChange::CreateKeyspace { keyspace, if_not_exists: false };
-        let metadata = after(formed(), &[create, create_table(false)]);
+        let metadata = after(formed(), &[create_keyspace("app", 1), create_table(false)]);
         let model = &metadata.schema.keyspaces["app"].tables["t"];
         for (table, rows) in [(1, 2 * WORK_MAX), (2, 3 * TURN_WORK_MAX)] {
             let epoch = TableEpoch { table, epoch: 0 };

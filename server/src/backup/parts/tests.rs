@@ -77,15 +77,9 @@ fn part_with_log(
 }
 
 fn table() -> Table {
-    use schema::MetadataChange;
-    use schema::testing::{create_table, keyspace};
+    use schema::testing::{after, create_keyspace, create_table};
 
-    use ring::register::ChangeId;
-    let strategy = ring::Strategy::Simple { replication_factor: 1 };
-    let keyspace = keyspace("app", strategy);
-    let made = MetadataChange::CreateKeyspace { keyspace, if_not_exists: false };
-    let value = made.apply(&founded(1), ChangeId(1)).unwrap();
-    let value = create_table(false).apply(&value, ChangeId(2)).unwrap();
+    let value = after(founded(1), &[create_keyspace("app", 1), create_table(false)]);
     value.schema.keyspaces["app"].tables["t"].clone()
 }
 

@@ -2,11 +2,10 @@
 
 use std::sync::Arc;
 
-use ring::Strategy;
 use ring::register::ChangeId;
 use schema::ChangeDeclined;
 use schema::access::{ADMIN, Password, PasswordHash, Permission, ROLES_MAX, RoleId};
-use schema::testing::{after, keyspace};
+use schema::testing::{after, create_keyspace};
 
 use super::super::restore::tests::stored;
 use super::*;
@@ -34,9 +33,8 @@ fn cluster(roles: &[(&str, Role)], identities: &[(&str, &str)]) -> ClusterMetada
 fn with_other(value: ClusterMetadata) -> ClusterMetadata {
     let mut table = value.schema.keyspaces["app"].tables["t"].clone();
     (table.keyspace, table.name) = ("other".to_owned(), "u".to_owned());
-    let keyspace = keyspace("other", Strategy::Simple { replication_factor: 1 });
-    let create = MetadataChange::CreateKeyspace { keyspace, if_not_exists: false };
-    let schema = after(stored(), &[create, MetadataChange::RestoreTable { table }]).schema;
+    let changes = [create_keyspace("other", 1), MetadataChange::RestoreTable { table }];
+    let schema = after(stored(), &changes).schema;
     ClusterMetadata { schema, ..value }
 }
 

@@ -11,12 +11,12 @@ use parking_lot::Mutex;
 use repair::cells::Ranges;
 use repair::version::{Actor, Columns, Dot, Expiry, SiblingLimits, Siblings, VersionVector, Write};
 use ring::register::{Acceptors, ChangeId, Stores};
-use ring::{StoreId, Strategy, Token};
-use schema::testing::host;
+use ring::{StoreId, Token};
+use schema::testing::{create_keyspace, host};
 use schema::{
-    ClusterMetadata, ColumnKind, Conflict, InitialMetadata, Keyspace, Member, MetadataChange,
-    PartitionWrite, ReplicaMutation, RowChange, RowCopy, RowKey, RowRead, Secret, Secrets,
-    Snapshot, SpeculativeRetry, Table, TableEpoch, TableSpec,
+    ClusterMetadata, ColumnKind, Conflict, InitialMetadata, Member, MetadataChange, PartitionWrite,
+    ReplicaMutation, RowChange, RowCopy, RowKey, RowRead, Secret, Secrets, Snapshot,
+    SpeculativeRetry, Table, TableEpoch, TableSpec,
 };
 use tokio::sync::Notify;
 use types::{Consistency, CqlType};
@@ -207,15 +207,6 @@ fn metadata(members: &[(HostId, SocketAddr)]) -> ClusterMetadata {
         member: member(&members[0]),
         secrets,
     };
-    let keyspace = Keyspace {
-        name: "app".to_owned(),
-        strategy: Strategy::Simple { replication_factor: 3 },
-        durable_writes: true,
-        conflict: None,
-        sloppy_quorum: None,
-        tables: [].into(),
-        types: [].into(),
-    };
     let spec = |name: &str, conflict| TableSpec {
         keyspace: "app".to_owned(),
         name: name.to_owned(),
@@ -235,7 +226,7 @@ fn metadata(members: &[(HostId, SocketAddr)]) -> ClusterMetadata {
         if_not_exists,
     };
     let defined = [
-        MetadataChange::CreateKeyspace { keyspace, if_not_exists },
+        create_keyspace("app", 3),
         table("t", Conflict::Siblings),
         table("cells", Conflict::Lww),
         table("merged", Conflict::Merge),
@@ -308,6 +299,7 @@ impl Restarted {
             commits.clone(),
             Arc::clone(&pool),
             Arc::clone(&clock),
+            Random::seeded(seed),
         );
         let coordinator = Coordinator::new(CoordinatorParts {
             cluster,

@@ -1,7 +1,7 @@
 use proptest::prelude::*;
 use ring::{Strategy, Token};
-use schema::testing::{after, create_rich_table, create_type, formed, host, keyspace};
-use schema::{Conflict, MetadataChange, PartitionPrefix, RowCopy, TableEpoch};
+use schema::testing::{after, create_keyspace, create_rich_table, create_type, formed, host};
+use schema::{Conflict, PartitionPrefix, RowCopy, TableEpoch};
 use types::Consistency;
 
 use super::view::ViewRound;
@@ -12,9 +12,7 @@ use crate::faults::Faults;
 const TABLE_EPOCH: TableEpoch = TableEpoch { table: 0, epoch: 0 };
 
 fn table_with_static_column() -> Table {
-    let keyspace = keyspace("app", Strategy::Simple { replication_factor: 3 });
-    let create = MetadataChange::CreateKeyspace { keyspace, if_not_exists: false };
-    let value = after(formed(), &[create, create_type(), create_rich_table()]);
+    let value = after(formed(), &[create_keyspace("app", 3), create_type(), create_rich_table()]);
     value.schema.keyspaces["app"].tables["rich"].clone()
 }
 

@@ -3,15 +3,12 @@
 use std::net::SocketAddr;
 
 use proptest::prelude::*;
-use ring::StoreId;
-use ring::Strategy as Replication;
-use ring::register::{Acceptors, ChangeId, Stores};
+use ring::register::ChangeId;
+use schema::testing::{create_keyspace, founded, member};
 use schema::{
-    ClusterMetadata, ColumnKind, Conflict, InitialMetadata, Keyspace, Member, MetadataChange,
-    Secret, Secrets, SpeculativeRetry, TableSpec,
+    ClusterMetadata, ColumnKind, Conflict, Member, MetadataChange, SpeculativeRetry, TableSpec,
 };
 use types::CqlType;
-use uuid::Uuid;
 use wire::{Schema, SchemaChange, StatusChange, TopologyChange};
 
 use super::*;
@@ -20,50 +17,11 @@ const ALL: [EventKind; 3] =
     [EventKind::TopologyChange, EventKind::StatusChange, EventKind::SchemaChange];
 
 fn host(number: u8) -> HostId {
-    HostId(Uuid::from_u128(number.into()))
+    member(number).host
 }
 
 fn cql(number: u8) -> SocketAddr {
     ([127, 0, 0, number], 9042).into()
-}
-
-fn member(number: u8) -> Member {
-    Member {
-        host: host(number),
-        store: StoreId(number.into()),
-        internode: ([127, 0, 0, number], 7000).into(),
-        cql: cql(number),
-        datacenter: "dc".to_owned(),
-        rack: "rack".to_owned(),
-    }
-}
-
-/// A cluster that consists of node 1.
-pub(in crate::front) fn founded() -> ClusterMetadata {
-    let founding = InitialMetadata {
-        is_secured: false,
-        cluster_id: Uuid::from_u128(7),
-        name: "flock".to_owned(),
-        partitions: 8,
-        claim_spread: 3,
-        nodes_min: 1,
-        member: member(1),
-        secrets: Secrets { current: Secret { id: 0, key: [9; 32] }, previous: None },
-    };
-    founding.value(Acceptors::formed(Stores::new([StoreId(1)]).unwrap()))
-}
-
-pub(in crate::front) fn create_keyspace(name: &str, replication_factor: u8) -> MetadataChange {
-    let keyspace = Keyspace {
-        name: name.to_owned(),
-        strategy: Replication::Simple { replication_factor },
-        durable_writes: true,
-        conflict: None,
-        sloppy_quorum: None,
-        tables: std::collections::BTreeMap::new(),
-        types: std::collections::BTreeMap::new(),
-    };
-    MetadataChange::CreateKeyspace { keyspace, if_not_exists: false }
 }
 
 fn create_table(keyspace: &str, name: &str, comment: &str) -> MetadataChange {
@@ -104,7 +62,7 @@ impl World {
     /// The client subscribes to all events, and knows only node 1.
     fn new() -> Self {
         let cluster = Arc::new(Cluster::new(host(1)));
-        let value = founded();
+        let value = founded(1);
         cluster.install(Snapshot::new(value.clone()).unwrap());
         let mut client = Subscription::new(&cluster).unwrap();
         client.add(&ALL.into());
@@ -373,12 +331,7 @@ fn a_view_is_reported_as_a_table_that_depends_on_its_base() {
     world.skip_to(&[create_keyspace("app", 1), testing::create_table(false)]).take_events();
     assert_eq!(world.skip_to(&[testing::create_view()]).take_events(), [created(view())]);
     let columns = vec![("w".to_owned(), ColumnKind::Regular, CqlType::Int)];
-    let add = MetadataChange::AlterTable {
-        keyspace: "app".to_owned(),
-        name: "t".to_owned(),
-        alteration: Alteration::Add { columns, if_not_exists: false },
-        if_exists: false,
-    };
+    let add = testing::alter_table("t", Alteration::Add { columns, if_not_exists: false });
     assert_eq!(world.skip_to(&[add]).take_events(), [base(), view()].map(updated));
     let events = world.skip_to(&[drop_keyspace("app")]).take_events();
     assert_eq!(events, [view(), base(), keyspace("app")].map(dropped));

@@ -7,6 +7,7 @@ use async_trait::async_trait;
 use plan::{HintStats, LocalNode, RepairStats, TableSize};
 use ring::register::{ChangeId, SeedList};
 use ring::{HostId, StoreId};
+use schema::testing::{create_keyspace, founded};
 use schema::{ClusterMetadata, Snapshot};
 use tokio::io::{DuplexStream, ReadHalf, WriteHalf, duplex, split};
 use tokio::sync::Semaphore;
@@ -21,7 +22,7 @@ use crate::cluster::{Cluster, Phase};
 use crate::config::Config;
 use crate::coord::{BACKGROUND_MAX, Coordinator, CoordinatorParts, ReplicaPlanCache, Timeouts};
 use crate::faults::Faults;
-use crate::front::events::tests::{create_keyspace, drop_keyspace, founded};
+use crate::front::events::tests::drop_keyspace;
 use crate::front::{Coverage, FrontParts, NodeViews, ViewFailure};
 use crate::network::{SocketInput, TcpNetwork};
 use crate::peer::tests::FixedHello;
@@ -108,6 +109,7 @@ fn front() -> Arc<Front> {
         commits.clone(),
         Arc::clone(&pool),
         Arc::clone(&clock),
+        Random::seeded(1),
     ));
     let random = Random::seeded(1);
     let peers = Peers { cluster: cluster.clone(), pool: pool.clone(), clock: clock.clone() };
@@ -202,7 +204,7 @@ impl Connected {
     /// A client of a single-node cluster that has registered for schema events.
     async fn registered_over_a_pipe_of(bytes: usize) -> (Self, ClusterMetadata) {
         let mut client = Self::over_a_pipe_of(bytes);
-        let value = founded();
+        let value = founded(1);
         client.front.parts.cluster.install(Snapshot::new(value.clone()).unwrap());
         client.front.parts.phase.store(Arc::new(Phase::Member));
         client.send(1, STARTUP, b"\0\x01\0\x0bCQL_VERSION\0\x053.0.0").await;
@@ -266,7 +268,7 @@ async fn pipelined_requests_are_answered_on_their_streams() {
 async fn only_input_that_ends_inside_a_request_is_acknowledged_at_once() {
     for version in [4, 5] {
         let mut client = Connected::over_a_pipe_of(1 << 20);
-        client.front.parts.cluster.install(Snapshot::new(founded()).unwrap());
+        client.front.parts.cluster.install(Snapshot::new(founded(1)).unwrap());
         client.front.parts.phase.store(Arc::new(Phase::Member));
         let encode = |opcode, body: &[u8]| [&[version], &frame(1, opcode, body)[1..]].concat();
         let startup = encode(STARTUP, b"\0\x01\0\x0bCQL_VERSION\0\x053.0.0");

@@ -1,8 +1,10 @@
 //! Waits until the running nodes of a cluster agree: on liveness, schema, members or rows.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Debug;
 use std::fs;
 use std::net::IpAddr;
+use std::ops::RangeBounds;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
@@ -49,6 +51,15 @@ impl Cluster {
         wait_settled_at(self.running(), members)
     }
 
+    /// Waits until the sum of a metric over the running nodes is in a range.
+    pub fn wait_total(&self, metric: &str, range: impl RangeBounds<u64>) -> Result<()> {
+        settle(metric, || {
+            let total = self.total(metric)?;
+            ensure!(range.contains(&total), "the total is {total}");
+            Ok(())
+        })
+    }
+
     /// Advances the clocks by more than `gc_age` three times, with purge rounds before and after. A
     /// purge needs two confirmations that are that far apart.
     pub fn skip_gc_ages(&self, gc_age: Duration) -> Result<()> {
@@ -60,9 +71,8 @@ impl Cluster {
     }
 
     fn wait_purge_rounds(&self) -> Result<()> {
-        let rounds = || self.total("starling_purge_rounds_total");
-        let wanted = rounds()? + 2 * self.running().count() as u64;
-        wait::until("purge rounds", SETTLED_WITHIN, || Ok((rounds()? >= wanted).then_some(())))
+        const ROUNDS: &str = "starling_purge_rounds_total";
+        self.wait_total(ROUNDS, self.total(ROUNDS)? + 2 * self.running().count() as u64..)
     }
 
     /// Waits until the three replicas of every ring partition hold the same rows, byte for byte.
@@ -91,12 +101,11 @@ impl Cluster {
         Ok(())
     }
 
-    /// Waits until `starling status` on a node advises a command that begins with `start`, and
-    /// returns it for that node's machine.
+    /// Waits until `starling status` on a node advises a command that begins with `start`.
     pub fn advice(&self, node: usize, start: &str) -> Result<Advice> {
         let address = self.nodes[node].address();
         let find = || Advice::find(&commands::run_on(address, &["status"])?.stdout, start);
-        Ok(settle("the status to advise a command", find)?.on(address))
+        settle("the status to advise a command", find)
     }
 }
 
@@ -146,6 +155,19 @@ pub fn settle<T>(what: &str, probe: impl FnMut() -> Result<T>) -> Result<T> {
     wait::until_ok(what, SETTLED_WITHIN, probe)
 }
 
+/// Like [`settle`], until `probe` returns the `expected` value.
+pub fn settle_at<T: PartialEq<E> + Debug, E: Debug + Copy>(
+    what: &str,
+    expected: E,
+    mut probe: impl FnMut() -> Result<T>,
+) -> Result<()> {
+    settle(what, || {
+        let found = probe()?;
+        ensure!(found == expected, "found {found:?} instead of {expected:?}");
+        Ok(())
+    })
+}
+
 /// Waits until a CQL socket of a paused node has more unread bytes than a keepalive has.
 pub fn wait_for_request(node: IpAddr) -> Result<()> {
     let IpAddr::V4(node) = node else { bail!("{node} is not an IPv4 address") };
@@ -159,9 +181,6 @@ pub fn wait_for_request(node: IpAddr) -> Result<()> {
 }
 
 fn wait_sees(node: &Node, alive: u64) -> Result<()> {
-    settle("the nodes to agree on liveness", || {
-        let seen = admin::gauge(node.address(), "starling_nodes_alive")?;
-        ensure!(seen == alive, "{} sees {seen} of {alive} nodes", node.address());
-        Ok(())
-    })
+    let what = format!("the live nodes of {}", node.address());
+    settle_at(&what, alive, || admin::gauge(node.address(), "starling_nodes_alive"))
 }

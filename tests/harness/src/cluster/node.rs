@@ -98,6 +98,12 @@ impl Node {
         Ok(String::from_utf8_lossy(&bytes).into_owned())
     }
 
+    /// Waits until the node has logged `text`.
+    pub fn wait_logged(&self, text: &str) -> Result<()> {
+        let what = format!("{} to log {text:?}", self.plan.address);
+        wait::until(&what, super::READY_LIMIT, || Ok(self.log()?.contains(text).then_some(())))
+    }
+
     /// Whether the node has been started and not stopped since.
     pub fn is_running(&self) -> bool {
         self.process.is_some()

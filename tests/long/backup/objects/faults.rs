@@ -85,12 +85,9 @@ fn no_fault_harms_a_backup_or_passes_for_one() -> Result<()> {
     // A node stops in the middle of an upload, and remembers the last backup.
     let mut slow = operator.command("backup --to s3://backups/stopped --rate 1")?;
     let mut slow = slow.stderr(Stdio::null()).spawn()?;
-    wait::until("an upload", LIMIT, || {
-        Ok(cluster.nodes()[1].log()?.contains("/stopped").then_some(()))
-    })?;
+    cluster.nodes()[1].wait_logged("/stopped")?;
     cluster.node(1).stop()?;
-    cluster.node(1).start()?;
-    cluster.wait_ready()?;
+    cluster.bring_up(1)?;
     ensure!(!slow.wait()?.success());
     ensure!(cluster.nodes()[0].log()?.contains("/export/upload?"), "it is not in the audit log");
     for node in cluster.nodes() {

@@ -8,20 +8,16 @@ use ring::Token;
 use types::Value;
 
 use super::*;
-use crate::testing::{after, create_table, formed, golden, keyspace};
-use crate::{
-    Column, ColumnId, IndexClass, IndexId, MetadataChange, Similarity, Snapshot, TableEpoch,
-    TermRange,
-};
+use crate::testing::{after, create_keyspace, create_table, formed, golden};
+use crate::{Column, ColumnId, IndexClass, IndexId, Similarity, Snapshot, TableEpoch, TermRange};
 
 const STAMP: WriteStamp = WriteStamp { timestamp: 5, operation: 1 };
 const COLUMN: u32 = 9;
 
 /// An LWW table with the partition key `k`, and an index on another column.
 fn indexed(kind: ColumnKind, ty: &str, target: IndexTarget) -> (Table, Index) {
-    let keyspace = keyspace("app", ring::Strategy::Simple { replication_factor: 1 });
-    let create = MetadataChange::CreateKeyspace { keyspace, if_not_exists: false };
-    let snapshot = Snapshot::new(after(formed(), &[create, create_table(false)])).unwrap();
+    let snapshot =
+        Snapshot::new(after(formed(), &[create_keyspace("app", 1), create_table(false)])).unwrap();
     let mut table = Table::clone(snapshot.table("app", "t").unwrap());
     let (id, ty) = (ColumnId(COLUMN), ty.parse::<CqlType>().unwrap());
     table.conflict = Conflict::Lww;
