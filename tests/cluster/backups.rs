@@ -9,7 +9,7 @@ use std::thread;
 use anyhow::{Result, ensure};
 use harness::cluster::settle;
 use harness::commands::{command_on, run_on, succeed_on};
-use harness::{Cluster, damage, place};
+use harness::{Advice, Cluster, admin, damage, log, place};
 
 const TABLE: &[&str] =
     &["CREATE TABLE app.t (k int PRIMARY KEY, v text)", "INSERT INTO app.t (k, v) VALUES (1, 'a')"];
@@ -36,6 +36,11 @@ fn backups_that_start_together_all_complete() -> Result<()> {
         let verified = succeed_on(nodes[0], &["backup", "--to", url, "--verify"])?;
         ensure!(verified.stderr.contains("2 backup(s)"), "{verified:?}");
         ensure!(cluster.command(0, &["restore", "--from", url, "--dry-run"])?.contains("app.t"));
+    }
+    let refused = run_on(nodes[0], &["restore", "--from", &urls[0], "20200101T000000Z"])?;
+    let listed = Advice::find(&refused.stderr, "backup --to")?.follow()?;
+    for backup in fs::read_dir(home.path().join("a/backups"))? {
+        ensure!(listed.contains(&*backup?.file_name().to_string_lossy()), "{listed}");
     }
     cluster.finish()
 }
@@ -93,8 +98,7 @@ fn a_backup_after_the_clock_went_back_warns_and_deletes_nothing() -> Result<()> 
     succeed_on(node, &take)?;
     cluster.kill_all()?;
     fs::write(skipped_ms, "0")?;
-    cluster.start_all()?;
-    cluster.wait_ready()?;
+    cluster.bring_up_all()?;
     let notes = succeed_on(node, &take)?.stderr;
     ensure!(notes.contains("has a later time"), "{notes}");
     assert_eq!(fs::read_dir(home.path().join("backups"))?.count(), 2);
@@ -102,13 +106,13 @@ fn a_backup_after_the_clock_went_back_warns_and_deletes_nothing() -> Result<()> 
 }
 
 #[test]
-fn a_damaged_sstable_fails_the_backup() -> Result<()> {
-    let builder = Cluster::builder("backups-damaged").nodes(1).without_anti_entropy();
-    let mut cluster = builder.set("gc.age=30s").start_app(&TABLE[..1])?;
+fn a_damaged_sstable_fails_the_backup_until_the_advised_repair() -> Result<()> {
+    let builder = Cluster::builder("backups-damaged").without_anti_entropy().listed(log::DAMAGE);
+    let cluster = builder.set("gc.age=30s").start_app(&TABLE[..1])?;
     // The purge job schedules a scan of the rows that precede its first round. That scan could find
     // the damage before the backup does, so the table stays empty until then.
     settle("the first round of purging", || {
-        ensure!(cluster.total("starling_purge_rounds_total")? > 0);
+        ensure!(admin::counter(cluster.addresses()[0], "starling_purge_rounds_total")? > 0);
         Ok(())
     })?;
     let (home, node) = (place::scratch("backups-damaged")?, &cluster.nodes()[0]);
@@ -120,5 +124,8 @@ fn a_damaged_sstable_fails_the_backup() -> Result<()> {
     let failed = run_on(node.address(), &["backup", "--to", &second])?;
     ensure!(failed.status.code() == Some(1) && failed.stderr.contains("checksum"), "{failed:?}");
     ensure!(!home.path().join("second/backups").exists());
-    cluster.kill_all()
+    Advice::find(&failed.stderr, "repair")?.follow()?;
+    settle("a backup of the repaired store", || cluster.command(0, &["backup", "--to", &second]))?;
+    cluster.expect_rows("SELECT v FROM app.t", [numbers.concat()])?;
+    cluster.finish()
 }

@@ -5,6 +5,7 @@
 //! They form one program, because each takes a minute to build. The runner starts a separate process
 //! for each test.
 
+mod advice;
 mod backups;
 mod bad_input;
 mod batches;

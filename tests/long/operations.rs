@@ -10,7 +10,7 @@ use harness::cluster::READY_LIMIT;
 use harness::machines::Machines;
 use harness::manual::{self, Manual};
 use harness::place::STORE_SIZES;
-use harness::wait;
+use harness::{Advice, wait};
 use rustix::process::Signal;
 use serde_json::Value;
 
@@ -127,7 +127,11 @@ impl Operator {
         let run = |command: &str| self.run(1, &format!("starling {command} --host 10.0.0.1"));
         let run_documented = |start: &str| self.run(1, &self.manual.command(start)?);
         let other_mount = "starling backup /var/lib/home/monday --host 10.0.0.1";
-        self.refused(1, other_mount, "is not on the same mount as the data directory")?;
+        let archive =
+            self.advice(other_mount, "is not on the same mount as the data", "backup -")?;
+        self.run(1, &format!("{archive} > advised.tar"))?;
+        run("restore advised.tar --table app.carts --into app.advised")?;
+        self.expect_rows("app.advised")?;
         ensure!(!self.machines.files(2).join("home/monday").exists(), "a directory is left");
 
         run(&format!("backup {MONDAY} --this-node"))?;
@@ -141,7 +145,10 @@ impl Operator {
         run_documented("starling backup --fetch")?;
         run_documented("starling backup --delete")?;
         ensure!(!self.machines.files(4).join("starling/monday").exists(), "it is not deleted");
-        self.refused(1, &fetch, "no node has a backup")?;
+        let list = self.advice(&fetch, "no node has a backup", "backup --list")?;
+        ensure!(!self.run(1, &list.to_string())?.contains(MONDAY));
+        let status = self.advice("starling leave 10.0.0.9 --host 10.0.0.1", "matches", "status")?;
+        ensure!(self.run(1, &status.to_string())?.contains("10.0.0.4"));
         run("restore monday.tar --table app.carts --into app.carts_monday")?;
         self.expect_rows("app.carts_monday")?;
 
@@ -165,6 +172,10 @@ impl Operator {
         self.wait_state(3, "state", "down")?;
         self.run(1, "starling backup - --accept-missing --host 10.0.0.1 > some.tar")?;
         self.run(1, "starling restore some.tar --accept-missing --into some --host 10.0.0.1")?;
+        self.run(
+            1,
+            "starling restore some.tar --accept-missing --table app.carts --host 10.0.0.1",
+        )?;
         self.refused(1, "starling backup --list --host 10.0.0.1", "10.0.0.3:7000 is down")?;
         self.run(5, "starling leave --dry-run --host 10.0.0.5")?;
         self.run(5, &self.manual.command("starling leave --host")?)?;
@@ -264,10 +275,7 @@ impl Operator {
 
     /// Runs a line that must succeed, and returns its output.
     fn run(&self, machine: u8, line: &str) -> Result<String> {
-        let outcome = self.machines.run(machine, line)?;
-        ensure!(outcome.status.success(), "on machine {machine}, {line}: {outcome:?}");
-        self.manual.note(line);
-        Ok(outcome.stdout)
+        self.machines.succeed(machine, line).inspect(|_| self.manual.note(line))
     }
 
     /// Runs a command of the manual on the first machine, with a value for its placeholder.
@@ -282,6 +290,13 @@ impl Operator {
         let outcome = self.machines.run(machine, line)?;
         ensure!(!outcome.status.success() && outcome.stderr.contains(why), "{line}: {outcome:?}");
         Ok(())
+    }
+
+    /// Runs a line that the first machine refuses, and returns the command that it advises.
+    fn advice(&self, line: &str, why: &str, start: &str) -> Result<Advice> {
+        let outcome = self.machines.run(1, line)?;
+        ensure!(!outcome.status.success() && outcome.stderr.contains(why), "{line}: {outcome:?}");
+        Advice::find(&outcome.stderr, start)
     }
 
     fn cql(&self, statements: &str) -> Result<String> {

@@ -4,6 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
+use harness::Advice;
 use harness::cluster::READY_LIMIT;
 use harness::machines::Machines;
 use harness::manual::{Manual, examples};
@@ -129,16 +130,18 @@ impl Operator {
     fn rotate_the_secret(&self) -> Result<()> {
         self.documented(1, "starling secret new new.secret")?;
         self.copy("home/new.secret", &NODES[1..])?;
-        for node in NODES {
+        for node in [2, 3] {
             self.documented(node, "starling secret add")?;
         }
+        self.run(1, &self.next_step("secret add")?.fill("FILE", "new.secret").to_string())?;
         let ids = self.run(1, "starling secret id")?;
         let [old, new] = ids.lines().collect::<Vec<_>>()[..] else { anyhow::bail!("{ids}") };
         self.wait_fingerprints(&[old, new])?;
-        self.publish_the_ca()?;
+        self.write(WORKSTATION, "ca.pem", &self.follow_step("secret ca")?)?;
         for (step, expected) in [("use", &[new, old][..]), ("remove", &[new])] {
             let documented = self.manual.command(&format!("starling secret {step}"))?;
-            for node in NODES {
+            self.follow_step(&format!("secret {step}"))?;
+            for node in [2, 3] {
                 self.run(node, &documented.replace("7f3a09c1", new).replace("52be6d40", old))?;
             }
             self.manual.note(&documented);
@@ -153,9 +156,8 @@ impl Operator {
         let shell = "starling shell 10.0.0.1 -e";
         self.run(1, &format!("{shell} \"ALTER ROLE admin WITH PASSWORD = 'forgotten'\""))?;
         let locked_out = self.machines.run(1, &format!("{shell} 'LIST ROLES'"))?;
-        ensure!(locked_out.stderr.contains("starling secure reset-admin"), "{locked_out:?}");
-        self.documented(1, "starling secure reset-admin")?;
-        self.write(WORKSTATION, "password", &self.documented(1, "starling secret password")?)?;
+        let reset = self.follow(&locked_out.stderr, "secure reset-admin")?;
+        self.write(WORKSTATION, "password", &self.follow(&reset, "secret password")?)?;
         let login = "--ca ca.pem -u admin --password-file password";
         self.run(WORKSTATION, &format!("{shell} 'LIST ROLES' {login}")).map(drop)
     }
@@ -223,16 +225,26 @@ impl Operator {
         ensure!(self.machines.log(1).contains("this node is not secured"), "no warning");
         self.restart_all(SECURING, "")?;
         let anonymous = "starling shell 10.0.0.1 -e 'SHOW HOST'";
-        ensure!(self.documented(1, "starling secure nodes")?.contains("10.0.0.3:7000"));
+        let early = self.machines.run(1, &self.manual.command("starling secure clients")?)?;
+        assert_eq!(self.next_step("secure nodes")?, Advice::find(&early.stderr, "secure")?);
+        ensure!(self.follow_step("secure nodes")?.contains("10.0.0.3:7000"));
         self.create_roles("starling shell 10.0.0.1 --secret-file")?;
+        self.run(
+            1,
+            "starling shell 10.0.0.1 -e \"INSERT INTO shop.carts (who) VALUES ('alice')\"",
+        )?;
         self.run(WORKSTATION, anonymous)?;
-        self.documented(1, "starling view clients")?;
-        // A node may not have noticed yet that the anonymous shell has exited.
-        wait::until_ok("no anonymous client", READY_LIMIT, || {
-            self.documented(1, "starling secure clients")
+        // An anonymous client stays connected until it is stopped.
+        self.machines.start(WORKSTATION, "starling lock job --host 10.0.0.1 -- sleep 600")?;
+        wait::until("the client to be listed", READY_LIMIT, || {
+            Ok(self.follow_step("view clients")?.contains("10.0.0.100").then_some(()))
         })?;
+        self.machines.stop(WORKSTATION, Signal::TERM)?;
+        // A node may not have noticed yet that the anonymous shell has exited.
+        wait::until_ok("no anonymous client", READY_LIMIT, || self.follow_step("secure clients"))?;
         self.run(1, "starling secure clients --force --host 10.0.0.1")?;
         self.refused("shop", anonymous, "requires a login")?;
+        self.expect_the_cart()?;
 
         self.run(1, COMPANY_CERTIFICATE)?;
         self.write(1, "own.toml", self.manual.block("toml")?)?;
@@ -317,6 +329,22 @@ impl Operator {
             ensure!((0..NODES.len()).all(has_them), "{status}");
             Ok(())
         })
+    }
+
+    /// Waits until `starling secure status` advises a command that begins with `start`.
+    fn next_step(&self, start: &str) -> Result<Advice> {
+        let find = || Advice::find(&self.documented(1, "starling secure status")?, start);
+        wait::until_ok("the next step", READY_LIMIT, find)
+    }
+
+    /// Runs that command on the first machine.
+    fn follow_step(&self, start: &str) -> Result<String> {
+        self.run(1, &self.next_step(start)?.to_string())
+    }
+
+    /// Runs the command that a message advises on the first machine.
+    fn follow(&self, message: &str, start: &str) -> Result<String> {
+        self.run(1, &Advice::find(message, start)?.to_string())
     }
 
     /// Runs the manual's command that begins with `start`.

@@ -1,5 +1,6 @@
 //! Project conventions that no lint enforces. Each test is named after the rule that it checks.
 
+mod advice;
 mod architecture;
 mod circles;
 mod crates;
@@ -111,6 +112,14 @@ fn has_extension(path: &Path, wanted: &str) -> bool {
 #[expect(clippy::needless_pass_by_value, reason = "used as a callback on owned paths")]
 fn read(path: PathBuf) -> Source {
     Source::read(&path)
+}
+
+/// Whether the name of a test in `sources` begins with `name`, such as `lww::ttl::only_the`.
+fn has_test(sources: &[Source], name: &str) -> bool {
+    let (module, test) = name.rsplit_once("::").unwrap_or_default();
+    let file = format!("{}.rs", module.replace("::", "/"));
+    let function = format!("fn {test}");
+    sources.iter().any(|it| it.path.ends_with(&file) && it.text.contains(&function))
 }
 
 /// Fails with all findings at once, so that one run shows everything.

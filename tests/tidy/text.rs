@@ -34,12 +34,8 @@ fn the_levels_select_tests_that_exist() {
     let levels = Source::read("tests/levels.mk".as_ref()).text;
     let (selections, _) = levels.split_once("\nMODELS :=").unwrap();
     let sources = rust_files(&["tests/cluster", "tests/long"]);
-    let names = selections.split_whitespace().filter_map(|word| word.rsplit_once("::"));
-    let missing = names.filter(|(module, test)| {
-        let file = format!("{}.rs", module.replace("::", "/"));
-        let function = format!("fn {test}");
-        !sources.iter().any(|it| it.path.ends_with(&file) && it.text.contains(&function))
-    });
+    let names = selections.split_whitespace().filter(|word| word.contains("::"));
+    let missing = names.filter(|name| !super::has_test(&sources, name));
     assert_none(&missing.map(|name| format!("no test begins with {name:?}")).collect::<Vec<_>>());
 }
 

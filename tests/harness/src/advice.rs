@@ -6,7 +6,7 @@
 //! cluster.expect_rows("SELECT k FROM app.t", 0..100)?;
 //! ```
 
-use std::fmt::Display;
+use std::fmt::{self, Display};
 use std::net::IpAddr;
 
 use anyhow::{Context as _, Result, ensure};
@@ -16,7 +16,7 @@ use crate::wait::Outcome;
 
 /// The arguments of an advised `starling` command.
 #[must_use]
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Advice(Vec<String>);
 
 impl Advice {
@@ -38,7 +38,7 @@ impl Advice {
         self
     }
 
-    /// Runs an admin command as if on the machine of `node`, where the default host is that node.
+    /// Adds `--host` to a command from a log or a JSON response, which name no node.
     pub fn on(mut self, node: IpAddr) -> Self {
         if !self.0.iter().any(|word| word == "--host") {
             self.0.extend(["--host".to_owned(), node.to_string()]);
@@ -62,5 +62,11 @@ impl Advice {
         let outcome = self.run()?;
         ensure!(outcome.status.success(), "{:?}: {outcome:?}", self.0);
         Ok(outcome.stdout)
+    }
+}
+
+impl Display for Advice {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "starling {}", self.0.join(" "))
     }
 }
