@@ -108,10 +108,26 @@ fn make_clone(source: &Cluster, clone: &mut Cluster, home: &Path) -> Result<Comm
     for node in clone.nodes() {
         with_words(&commands.apply, node, succeed)?;
     }
-    clone.node(0).replace_seed(2, &format!("{old}:{}", place::INTERNODE_PORT));
-    expect_refused_start(clone.node(0), "belongs to its source")?;
-    clone.node(0).replace_seed(2, &format!("{new}:{}", place::INTERNODE_PORT));
     Ok(commands)
+}
+
+/// Starts the clone with a seed at the address of a node of its source, which is stopped meanwhile.
+fn start_with_recycled_seed(source: &mut Cluster, clone: &mut Cluster) -> Result<()> {
+    let seed = |cluster: &Cluster| format!("{}:{}", cluster.addresses()[2], place::INTERNODE_PORT);
+    let own = seed(clone);
+    source.node(2).stop()?;
+    clone.node(1).replace_seed(2, &seed(source));
+    expect_refused_start(clone.node(1), "belongs to its source")?;
+    let refusal = clone.node(1).log()?;
+    fs::remove_file(refusal.rsplit("remove ").next().unwrap_or_default().trim())?;
+    start(clone)?;
+    // Only the first start checks the seeds.
+    clone.node(0).stop()?;
+    clone.node(0).replace_seed(2, &seed(source));
+    start(clone)?;
+    clone.kill_all()?;
+    (0..2).for_each(|node| clone.node(node).replace_seed(2, &own));
+    start(source)
 }
 
 #[test]
@@ -133,6 +149,7 @@ fn a_clone_runs_beside_its_source_with_the_same_secret() -> Result<()> {
     start(&mut source)?;
 
     let commands = make_clone(&source, &mut clone, home.path())?;
+    start_with_recycled_seed(&mut source, &mut clone)?;
     start(&mut clone)?;
     assert_eq!(rows(clone.node(0), "SELECT k FROM app.late")?, ["1"]);
     clone.define(&["TRUNCATE app.late"])?;

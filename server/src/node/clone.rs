@@ -10,7 +10,7 @@
 //! writer ids, receipts and trust, and each node recovers rows and Paxos state behind its fence.
 //!
 //! Invariant: from its first change on, a copy starts only as a member of the clone. Its metadata
-//! has no address of the source, and it refuses seeds at those addresses.
+//! has no address of the source, and its first start refuses seeds at those addresses.
 
 mod plan;
 
@@ -29,7 +29,7 @@ use crate::membership::resolve;
 use crate::register::{self, CHOSEN};
 use crate::store::directory::{Directory as _, read_small};
 use crate::store::engine::{Engine as _, Family};
-use crate::store::stopped::StoppedStore;
+use crate::store::stopped::{StoppedStore, start_counter_in};
 
 /// The file with the [`CloneMark`]. It is outside the rows, so that it outlasts their loss.
 const MARK: &str = "clone";
@@ -98,7 +98,7 @@ pub fn apply(path: &Path, plan: &ClonePlan) -> Result<ClonedNode> {
     Ok(ClonedNode { address: member.internode, tables_apart })
 }
 
-/// Refuses the start of a clone that is unfinished, or that is configured with its source's seeds.
+/// Refuses the start of a clone that is unfinished, or that still has its source's seeds.
 pub(super) async fn check_start(config: &Config) -> Result<()> {
     let path = config.node.data_dir.join(MARK);
     // Opening the store explains better what is wrong with an unusable directory.
@@ -107,6 +107,10 @@ pub(super) async fn check_start(config: &Config) -> Result<()> {
     }
     let Some(mark) = CloneMark::read(&config.node.data_dir)? else { return Ok(()) };
     ensure!(mark.is_complete, "`starling clone apply` was interrupted: run it again");
+    // Addresses get recycled. Once the clone has run, the handshake keeps the clusters apart.
+    if start_counter_in(&config.node.data_dir).is_some_and(|it| it != mark.start_counter) {
+        return Ok(());
+    }
     for seed in &config.cluster.seeds {
         ensure!(
             !resolve(seed).await.iter().any(|address| mark.source_addresses.contains(address)),

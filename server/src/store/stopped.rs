@@ -6,7 +6,7 @@ use std::path::Path;
 use anyhow::{Context as _, Result, ensure};
 use ring::{HostId, StoreId};
 
-use super::directory::{DataDirectory, Directory as _};
+use super::directory::{DataDirectory, Directory as _, read_small};
 use super::engine::{Batch, Durability, Engine, Family, Recovery};
 use super::identity::{self, Record};
 use super::records::clock_bound;
@@ -70,4 +70,10 @@ impl StoppedStore {
         self.engine.commit(&batch, Durability::Synced)?;
         Ok(self.directory.replace(identity::NAME, &record)?)
     }
+}
+
+/// Reads [`StoppedStore::start_counter`] from the file `identity`, without opening the store.
+pub(crate) fn start_counter_in(path: &Path) -> Option<u64> {
+    let file = read_small(&path.join(identity::NAME)).ok()?;
+    Record::decode(file.as_deref()).map(|record| record.counter)
 }
