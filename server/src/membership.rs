@@ -555,9 +555,9 @@ impl Membership {
         let is_member = snapshot.member(self.cluster.me()).is_some();
         let was_member = !is_member && has_joined(self.engine.as_ref()).unwrap_or(true);
         was_member.then(|| {
-            "this directory belongs to a node that has left the cluster: start with an empty one. \
-             If the node was removed or replaced, keep this directory: it may hold the only copy \
-             of writes at ONE"
+            "this directory belongs to a node that has left the cluster: start with an empty one, \
+             or mount this node's volume if it is missing. If the node was removed or replaced, \
+             keep this directory: it may hold the only copy of writes at ONE"
                 .to_owned()
         })
     }

@@ -2,7 +2,6 @@
 
 use anyhow::{Context as _, Result, ensure};
 use harness::cluster::settle;
-use harness::commands::{run_on, succeed_on};
 use harness::{Cluster, Consistency, admin};
 
 const ROWS: usize = 20;
@@ -117,9 +116,10 @@ fn a_lost_data_center_is_removed_once_its_loss_is_accepted() -> Result<()> {
     waits_for(format!("{third}:7000, {fourth}:7000, which are down"))?;
     cluster.command(0, &["remove", &third])?;
     waits_for(format!("{fourth}:7000, which is down"))?;
-    let refused = run_on(nodes[0], &["remove", &fourth])?;
+    let advice = cluster.advice(0, "remove")?;
+    let refused = advice.run()?;
     ensure!(!refused.status.success() && refused.stderr.contains("--accept-loss"), "{refused:?}");
-    let said = succeed_on(nodes[0], &["remove", &fourth, "--accept-loss", "--wait"])?.stderr;
+    let said = advice.with(&["--accept-loss", "--wait"]).run()?.stderr;
     let warning = said.lines().find(|line| line.ends_with("are given up")).unwrap_or_default();
     ensure!(warning.contains(&third) && warning.contains(&fourth), "{said}");
     cluster.wait_settled(2)?;

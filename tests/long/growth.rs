@@ -234,14 +234,10 @@ fn a_node_that_lost_its_disk_is_replaced_by_a_new_one_at_its_address() -> Result
         cluster.node(2).empty()?;
         cluster.node(2).start()?;
         cluster.node(2).wait_ready(MOVED_WITHIN)?;
-        wait::until_ok("the advice to remove the old node", MOVED_WITHIN, || {
-            let problems = admin::api(cluster.addresses()[0], "status")?["problems"].to_string();
-            ensure!(problems.contains(&format!("`starling remove {old}`")), "{problems}");
-            Ok(())
-        })?;
+        let advice = cluster.advice(0, &format!("remove {old}"))?;
         let (dry, begun) = (cluster.command(0, &["remove", "--dry-run", &old])?, wait::now());
         ensure!(dry.contains("about MiB") && dry.contains(&old), "{dry}");
-        cluster.command(0, &["remove", &old])?;
+        advice.follow()?;
         cluster.wait_settled(3)?;
         eprintln!("all copies are back {:.1?} after `starling remove`", begun.elapsed());
         Ok(())

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! standby --predecessor is removed--> takes its ring partitions and its vote --moves end--> done
-//!    `----predecessor returns-------> an ordinary new member
+//!    `----predecessor returns-------> an ordinary new member, or no member if it is down
 //! ```
 //!
 //! A standby owns nothing, so no data moves before that decision. The server's
@@ -44,6 +44,8 @@ pub enum ReplacementChange {
     },
     /// Makes a standby an ordinary new member.
     Release(HostId),
+    /// Removes a standby that owns no ring partition. This change is never sent to another node.
+    Forget(HostId),
 }
 
 impl ClusterMetadata {
@@ -89,9 +91,7 @@ impl ReplacementChange {
             Self::StandBy { member, .. } if next.member(member.host).is_some() => Ok(()),
             Self::StandBy { member, name, predecessor, abandoned } => {
                 for &host in abandoned {
-                    if next.is_standby(host) && next.is_free(host) {
-                        moves::forget_member(next, host);
-                    }
+                    forget_standby(next, host);
                 }
                 next.replacements.names.extend(name.clone().map(|name| (member.host, name)));
                 next.replacements.predecessors.insert(member.host, *predecessor);
@@ -103,7 +103,30 @@ impl ReplacementChange {
                 next.replacements.predecessors.remove(host);
                 moves::join(next, &member, rule)
             }
+            Self::Forget(host) => {
+                forget_standby(next, *host);
+                Ok(())
+            }
         }
+    }
+}
+
+/// Removes a standby that owns no ring partition. After a cancelled replacement, it may have a vote
+/// and standbys of its own. Both pass to its predecessor.
+fn forget_standby(next: &mut ClusterMetadata, host: HostId) {
+    let Some(standby) = next.member(host) else { return };
+    let Some(old) = next.predecessor_of(host).and_then(|old| next.member(old)) else { return };
+    if next.is_lost(old.host) || next.layouts.iter().any(|layout| layout.names(host)) {
+        return;
+    }
+    let predecessor = old.host;
+    if let Ok(acceptors) = next.acceptors.replaced(standby.store, old.store, next.epoch + 1) {
+        next.acceptors = acceptors;
+    }
+    if next.is_free(host) {
+        moves::forget_member(next, host);
+        let orphans = next.replacements.predecessors.values_mut().filter(|it| **it == host);
+        orphans.for_each(|it| *it = predecessor);
     }
 }
 
@@ -149,10 +172,11 @@ pub(super) fn forget_finished(next: &mut ClusterMetadata) {
 #[cfg(test)]
 mod tests {
     use ring::Strategy;
+    use ring::register::ChangeId;
 
     use super::*;
     use crate::testing::{after, formed, golden, host, keyspace, member};
-    use crate::{Leaving, MetadataChange};
+    use crate::{ChangeDeclined, Leaving, MetadataChange};
 
     fn stand_by(number: u8, predecessor: u128, abandoned: &[HostId]) -> MetadataChange {
         MetadataChange::Replacement(ReplacementChange::StandBy {
@@ -201,6 +225,24 @@ mod tests {
     fn the_new_disk_may_be_lost_too() {
         assert_takes_over(after(waiting(), &[stand_by(5, 3, &[host(4)]), remove(3)]), 5);
         assert_takes_over(after(waiting(), &[remove(3), stand_by(5, 4, &[]), remove(4)]), 5);
+    }
+
+    #[test]
+    fn only_a_standby_without_ring_partitions_is_forgotten() {
+        let forget = |number| MetadataChange::Replacement(ReplacementChange::Forget(host(number)));
+        let stay = MetadataChange::SetLeaving { host: host(3), leaving: None };
+        let cancelled = after(waiting(), &[remove(3), stand_by(5, 4, &[]), stay.clone()]);
+        let value = after(cancelled, &[forget(4), forget(5)]);
+        assert_eq!(value.members, formed().members);
+        assert_eq!(value.acceptors.now(), formed().acceptors.now());
+
+        let store = member(4).store;
+        let ready = MetadataChange::Ready { store, partitions: vec![0] };
+        let joint = after(waiting(), &[remove(3), ready]);
+        let complete = MetadataChange::Complete { store, partitions: vec![(0, joint.epoch)] };
+        for value in [after(waiting(), &[remove(3)]), after(joint, &[complete, stay])] {
+            assert_eq!(forget(4).apply(&value, ChangeId(0)), Err(ChangeDeclined::Nothing));
+        }
     }
 
     #[test]

@@ -29,7 +29,6 @@ pub(super) const CHANGE_WAIT: Duration = Duration::from_secs(10);
 
 /// Returns all routes, behind the browser guard and the access check.
 pub(super) fn router(state: AdminState, console: Console) -> Router {
-    state.reports.register::<super::moves::Obstacles>(&state.moves);
     let guard = middleware::from_fn_with_state(Arc::clone(&state.names), guard_browsers);
     Router::new()
         .route("/api/view", get(list_views))

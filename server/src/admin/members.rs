@@ -31,10 +31,10 @@ async fn leave(State(state): State<AdminState>, Json(asked): Json<MemberRequest>
         if state.cluster.alive().contains(&member.host) {
             return Ok(Some(Leaving::Decommissioning));
         }
-        let address = member.internode;
+        let Member { internode, host, .. } = member;
         Err(format!(
-            "{address} is down and cannot be decommissioned: start it, or run \
-             `starling remove {address}`"
+            "{internode} is down and cannot be decommissioned: start it, or run \
+             `starling remove {host}`"
         ))
     };
     set_leaving(&state, &asked, leaving).await
@@ -45,8 +45,7 @@ async fn remove(State(state): State<AdminState>, Json(asked): Json<MemberRequest
         if !state.cluster.alive().contains(&member.host) {
             return Ok(Some(Leaving::Lost { accepts_loss: asked.accept_loss }));
         }
-        let address = member.internode;
-        Err(format!("{address} is up: use `starling leave {address}`"))
+        Err(format!("{} is up: use `starling leave {}`", member.internode, member.host))
     };
     set_leaving(&state, &asked, leaving).await
 }

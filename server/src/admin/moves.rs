@@ -12,17 +12,20 @@ use tokio::time::timeout;
 
 use super::outage::has_majority;
 use super::status::AdminState;
+use super::views::Views;
 use crate::cluster::Cluster;
 use crate::coord::ClusterView;
+use crate::membership::reports::Downtime;
+use crate::replica::Fence;
 use crate::reports::{Report, Reporter};
-use crate::upkeep::moves::{MoveProgress, Wait, Waiting, waits};
+use crate::upkeep::moves::{Wait, Waiting, waits};
 
-/// The maximum number of nodes that a sentence names, and that are asked for their obstacles.
+/// The maximum number of nodes that a sentence names, and whose obstacles are shown.
 const NAMED_MAX: usize = 5;
 /// How long the status waits for a node's obstacles.
 const OBSTACLES_WAIT: Duration = Duration::from_millis(300);
 
-/// The result of [`MoveProgress::obstacles`] on one node.
+/// What holds up the moves on one node, with the node as the subject left out.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Obstacles(Vec<String>);
 
@@ -32,10 +35,42 @@ impl Report for Obstacles {
 }
 
 #[async_trait]
-impl Reporter<Obstacles> for MoveProgress {
+impl Reporter<Obstacles> for Views {
     async fn report(&self, (): ()) -> Result<Obstacles, String> {
-        Ok(Obstacles(self.obstacles()))
+        let mut obstacles = self.moves.obstacles();
+        let recovery = recovery(&self.cluster, self.anti_entropy.fence());
+        obstacles.extend(recovery.map(|it| format!("is {it}")));
+        Ok(Obstacles(obstacles))
     }
+}
+
+#[async_trait]
+impl Reporter<Downtime> for Views {
+    async fn report(&self, host: HostId) -> Result<Downtime, String> {
+        if self.cluster.snapshot().is_none_or(|it| it.member(host).is_none()) {
+            return Err(format!("{host} is not a member"));
+        }
+        let downtime = Downtime(self.cluster.down_for(host, self.clock.now()));
+        recovery(&self.cluster, self.anti_entropy.fence()).map_or(Ok(downtime), Err)
+    }
+}
+
+/// Describes this node's recovery and the replica that it waits for, while the fence is up.
+pub(super) fn recovery(cluster: &Cluster, fence: &Fence) -> Option<String> {
+    const RECOVERING: &str = "recovering rows from the other replicas";
+    let snapshot = cluster.snapshot().filter(|_| fence.is_up())?;
+    let value = &snapshot.value;
+    let is_awaited = |it: &&Member| {
+        fence.awaited.load().contains(&it.host)
+            && !cluster.alive().contains(&it.host)
+            && !value.is_given_up(it.host)
+    };
+    let awaited = value.members.iter().filter(is_awaited).max_by_key(|it| value.is_lost(it.host));
+    let Some(Member { internode, host, .. }) = awaited else { return Some(RECOVERING.to_owned()) };
+    Some(format!(
+        "{RECOVERING}, and waits for {internode}, which is down and may have the only copy of a \
+         write: start it, or if its disk is lost, run `starling remove {host} --accept-loss`"
+    ))
 }
 
 /// Returns one sentence for each node that joins or leaves, and for each reason to wait.
@@ -43,7 +78,7 @@ pub(super) fn describe(cluster: &Cluster, snapshot: &Snapshot) -> Vec<String> {
     let alive = cluster.alive();
     let mut sentences = progress(snapshot);
     let waits = waits(snapshot, &alive);
-    sentences.extend(waits.iter().map(|(wait, waiting)| waiting_for(snapshot, *wait, waiting)));
+    sentences.extend(waits.iter().map(|(wait, it)| waiting_for(snapshot, &alive, *wait, it)));
     let members = snapshot.value.members.iter();
     sentences.extend(members.filter_map(|member| departure_wait(snapshot, &alive, member)));
     let view = ClusterView { snapshot, alive: &alive, me: cluster.me() };
@@ -62,14 +97,23 @@ pub(super) async fn obstacles(state: &AdminState) -> Vec<String> {
     let mut waits = waits(&snapshot, &state.cluster.alive());
     waits.retain(|wait, _| matches!(wait, Wait::Copy | Wait::CatchUp));
     let hosts: BTreeSet<HostId> = waits.into_values().flat_map(|it| it.hosts).collect();
+    let value = &snapshot.value;
+    // Any source of a move may be recovering, and wait for a member that was removed.
+    let asks_all = value.leaving.values().any(|it| *it == Leaving::Lost { accepts_loss: false });
     let ask = async |member: &Member| {
         let report = timeout(OBSTACLES_WAIT, state.reports.request::<Obstacles>(member, &())).await;
         let obstacles = report.ok().and_then(Result::ok).map_or(Vec::new(), |it| it.0);
         obstacles.iter().map(|it| format!("{} {it}", member.internode)).collect::<Vec<_>>()
     };
-    let members: Vec<_> = hosts.iter().filter_map(|it| snapshot.member(*it)).collect();
-    let asked: Vec<_> = members.into_iter().take(NAMED_MAX).map(ask).collect();
-    join_all(asked).await.concat()
+    let members = value.members.iter().filter(|it| asks_all || hosts.contains(&it.host));
+    let members = members.take(if asks_all { usize::MAX } else { NAMED_MAX });
+    let asked: Vec<_> = members.map(ask).collect();
+    let mut reports = join_all(asked).await;
+    reports.retain(|obstacles| !obstacles.is_empty());
+    // A way out must not be among the reports that are left out.
+    reports.sort_by_key(|obstacles| !obstacles.iter().any(|it| it.contains("`starling ")));
+    reports.truncate(NAMED_MAX);
+    reports.concat()
 }
 
 /// Describes the progress of each member that is receiving ring partitions or leaving.
@@ -100,18 +144,26 @@ fn progress(snapshot: &Snapshot) -> Vec<String> {
     members.collect()
 }
 
-fn waiting_for(snapshot: &Snapshot, wait: Wait, waiting: &Waiting) -> String {
+/// The commands name host ids, because a member and its successor may have the same address.
+fn waiting_for(
+    snapshot: &Snapshot,
+    alive: &BTreeSet<HostId>,
+    wait: Wait,
+    waiting: &Waiting,
+) -> String {
     let members = waiting.hosts.iter().filter_map(|host| snapshot.member(*host));
-    let mut addresses: Vec<_> = members.map(|member| member.internode).collect();
-    addresses.sort_unstable();
-    let mut names: Vec<_> = addresses.iter().take(NAMED_MAX).map(ToString::to_string).collect();
-    if addresses.len() > NAMED_MAX {
-        names.push(format!("and {} more", addresses.len() - NAMED_MAX));
+    let mut members: Vec<_> = members.collect();
+    members.sort_by_key(|member| member.internode);
+    let mut names: Vec<_> =
+        members.iter().take(NAMED_MAX).map(|it| it.internode.to_string()).collect();
+    if members.len() > NAMED_MAX {
+        names.push(format!("and {} more", members.len() - NAMED_MAX));
     }
-    let (first, names) = (names.first().cloned().unwrap_or_default(), names.join(", "));
+    let first = members.first().map_or(String::new(), |member| member.host.to_string());
+    let names = names.join(", ");
     let what = match wait {
-        Wait::Down if addresses.len() == 1 => {
-            format!("{names}, which is down: start it, or run `starling remove {names}`")
+        Wait::Down if members.len() == 1 => {
+            format!("{names}, which is down: {}", way_out(snapshot, alive, members[0]))
         }
         Wait::Down => {
             format!("{names}, which are down: start them, or run `starling remove` for each")
@@ -129,6 +181,24 @@ fn waiting_for(snapshot: &Snapshot, wait: Wait, waiting: &Waiting) -> String {
     }
 }
 
+/// Returns the advice for a member that is down and blocks a move.
+fn way_out(snapshot: &Snapshot, alive: &BTreeSet<HostId>, down: &Member) -> String {
+    let value = &snapshot.value;
+    let has_returned = |old: &&Member| {
+        let is_predecessor =
+            old.internode == down.internode || value.predecessor_of(down.host) == Some(old.host);
+        is_predecessor && value.is_lost(old.host) && alive.contains(&old.host)
+    };
+    match value.members.iter().find(has_returned) {
+        Some(old) => format!(
+            "the member that it replaces is up again, so cancel the removal with \
+             `starling stay {}`",
+            old.host
+        ),
+        None => format!("start it, or run `starling remove {}`", down.host),
+    }
+}
+
 /// Says why a leaving or lost member cannot go, apart from its ring partitions.
 fn departure_wait(
     snapshot: &Snapshot,
@@ -139,10 +209,8 @@ fn departure_wait(
     if *value.leaving.get(&member.host)? == Leaving::Decommissioning
         && !alive.contains(&member.host)
     {
-        return Some(format!(
-            "{address} cannot finish leaving while it is down: start it, or run \
-             `starling remove {address}`"
-        ));
+        let way_out = way_out(snapshot, alive, member);
+        return Some(format!("{address} cannot finish leaving while it is down: {way_out}"));
     }
     let votes = |it: &Member| value.acceptors.now().contains(it.store);
     let may_vote = |it: &Member| alive.contains(&it.host) && !value.leaving.contains_key(&it.host);

@@ -18,7 +18,7 @@ use super::console::version_of;
 use super::events::changes;
 use super::status::AdminState;
 use crate::cluster::{Cluster, EventKind};
-use crate::membership::reports::{Downtime, Names};
+use crate::membership::reports::Names;
 use crate::reports::{MissingReason, Report, Reporter};
 use crate::store::identity::{Origin, RenewalReason};
 
@@ -52,7 +52,6 @@ impl Reporter<Outages> for Cluster {
 pub async fn observe(state: AdminState, address: String, name: Option<String>) {
     state.cluster.update_history(state.cluster.me(), |it| it.name = name);
     state.reports.register::<Names>(&state.cluster);
-    state.reports.register::<Downtime>(&state.cluster);
     state.reports.register::<Outages>(&state.cluster);
     let observer = Observer { state, address };
     let started = format!("started with release {}", observer.state.version);

@@ -112,10 +112,8 @@ impl AdminState {
             Some(_) if self.front.is_dismissed() => {
                 Some("this node is stopping or leaving the cluster".to_owned())
             }
-            Some(_) if self.anti_entropy.fence().is_up() => {
-                Some("recovering rows from the other replicas".to_owned())
-            }
-            Some(_) => self.cluster.replacement_wait(),
+            Some(_) => moves::recovery(&self.cluster, self.anti_entropy.fence())
+                .or_else(|| self.cluster.replacement_wait()),
         }
     }
 

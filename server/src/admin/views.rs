@@ -22,6 +22,7 @@ use crate::reports::Reports;
 use crate::store::engine::{Engine, Family};
 use crate::upkeep::anti_entropy::{AntiEntropy, PeerRepairStatus};
 use crate::upkeep::handoff::HandOffProgress;
+use crate::upkeep::moves::MoveProgress;
 
 /// The node components that `system_views` reads.
 pub struct Views {
@@ -35,6 +36,8 @@ pub struct Views {
     pub reports: Arc<Reports>,
     /// The progress of hinted handoff.
     pub handoff: Arc<HandOffProgress>,
+    /// The progress of streaming ring partitions to this node.
+    pub moves: Arc<MoveProgress>,
     /// The anti-entropy service.
     pub anti_entropy: Arc<AntiEntropy>,
     /// The runtime for scans, which must not block a request thread.
@@ -51,6 +54,8 @@ impl Views {
         views.reports.register::<RootsReport>(&views);
         views.reports.register::<EventsReport>(&views);
         views.reports.register::<super::restore::OccupiedTables>(&views);
+        views.reports.register::<super::moves::Obstacles>(&views);
+        views.reports.register::<crate::membership::reports::Downtime>(&views);
         views
     }
 }

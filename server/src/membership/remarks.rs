@@ -99,6 +99,7 @@ impl<'a> MembershipWarnings<'a> {
             let is_there = |new: &&Member| {
                 let has_name = name.is_some() && self.names.get(&new.host) == name;
                 self.alive.contains(&new.host)
+                    && !self.value.is_lost(new.host)
                     && match self.value.predecessor_of(new.host) {
                         Some(predecessor) => predecessor == old.host,
                         None => {

@@ -94,6 +94,7 @@ impl Membership {
     ) -> bool {
         let Some(snapshot) = self.cluster.snapshot() else { return false };
         let value = &snapshot.value;
+        self.forget_standbys(value).await;
         let has_name = self.record_name(value).await;
         // A rollout may take the disk as soon as the node is ready. Its successor needs the name.
         let needs_name = !has_name
@@ -116,6 +117,29 @@ impl Membership {
         }
         self.cluster.set_replacement_wait(reason);
         needs_name
+    }
+
+    /// Removes this node's standbys that are down, such as the one that a start without the volume
+    /// has registered. They would block everything that needs all members.
+    async fn forget_standbys(&self, value: &ClusterMetadata) {
+        let me = self.cluster.me();
+        for standby in value.members.iter().filter(|it| value.predecessor_of(it.host) == Some(me)) {
+            let downtime = self.cluster.down_for(standby.host, self.clock.now());
+            let is_gone = standby.internode == self.address.internode
+                || downtime >= self.replacement.downtime_min;
+            let change = MetadataChange::Replacement(ReplacementChange::Forget(standby.host));
+            if !is_gone
+                || !self.cluster.has_live_majority()
+                || change.apply(value, ChangeId::default()).is_err()
+            {
+                continue;
+            }
+            let deadline = self.clock.now() + PROPOSE_WAIT;
+            let outcome = self.proposals.propose_replacing(standby.clone(), change, deadline).await;
+            if outcome.is_ok_and(|it| it != Proposed::Nothing) {
+                tracing::info!(host = %standby.host, "removed this node's standby, which is down");
+            }
+        }
     }
 
     /// Returns whether the metadata is current. A node with `join` records no name, so that its
@@ -304,7 +328,7 @@ impl Membership {
         Ok(())
     }
 
-    /// Checks that all other members are up, and that none of them has reached `old` lately.
+    /// Checks that no other member is down or recovering, and that none has reached `old` lately.
     async fn check_downtime(&self, value: &ClusterMetadata, old: HostId) -> Result<(), String> {
         let gathered = self.reports.gather::<Downtime>(&old).await;
         let mut missing = gathered.missing.iter();

@@ -6,7 +6,6 @@ use async_trait::async_trait;
 use ring::HostId;
 use serde::{Deserialize, Serialize};
 
-use crate::clock::{Clock, SystemClock};
 use crate::cluster::Cluster;
 use crate::reports::{Report, Reporter};
 
@@ -26,20 +25,12 @@ impl Reporter<Names> for Cluster {
     }
 }
 
-/// The least time for which a node has not reached the requested member.
+/// The least time for which a node has not reached the requested member. A node that is recovering
+/// reports an error instead, because it may need the rows of that member.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Downtime(pub(crate) Duration);
 
 impl Report for Downtime {
     const NAME: &'static str = "downtime/1";
     type Query = HostId;
-}
-
-#[async_trait]
-impl Reporter<Downtime> for Cluster {
-    async fn report(&self, host: HostId) -> Result<Downtime, String> {
-        let is_member = self.snapshot().is_some_and(|it| it.member(host).is_some());
-        let downtime = is_member.then(|| Downtime(self.down_for(host, SystemClock.now())));
-        downtime.ok_or_else(|| format!("{host} is not a member"))
-    }
 }

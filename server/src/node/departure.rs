@@ -4,7 +4,6 @@
 //! only stopped. With this option a node leaves the cluster whenever it stops, and joins again as a
 //! new node. A node that cannot leave stops normally and remains a member.
 
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -55,7 +54,9 @@ impl Departure {
     /// failure.
     async fn execute(&self) -> bool {
         let me = self.cluster.me();
-        let Some(address) = self.finish_joining().await else { return false };
+        if !self.finish_joining().await {
+            return false;
+        }
         tracing::info!(
             limit = ?self.limit,
             "streaming all rows to other nodes to leave the cluster (node.leave_on_stop); a \
@@ -64,7 +65,7 @@ impl Departure {
         let Err(why) = self.leave().await else { return true };
         tracing::warn!(
             "stopping without leaving the cluster: {why}. If this node does not come back, run \
-             `starling remove {address}` on another node"
+             `starling remove {me}` on another node"
         );
         let stays = MetadataChange::SetLeaving { host: me, leaving: None };
         if let Err(error) = self.proposals.propose(stays, self.clock.now() + STAY_WAIT).await {
@@ -73,21 +74,22 @@ impl Departure {
         false
     }
 
-    /// Returns this node's address once it is a member. A join that it has proposed could otherwise
+    /// Waits briefly until this node is a member. A join that it has proposed could otherwise
     /// be chosen after its exit, and leave a member that is down for good.
-    async fn finish_joining(&self) -> Option<IpAddr> {
+    async fn finish_joining(&self) -> bool {
         let deadline = self.clock.now() + JOIN_WAIT.min(self.limit);
         loop {
             // A node without metadata has not proposed to join.
-            if let Some(member) = self.cluster.snapshot()?.member(self.cluster.me()) {
-                return Some(member.internode.ip());
+            let Some(snapshot) = self.cluster.snapshot() else { return false };
+            if snapshot.member(self.cluster.me()).is_some() {
+                return true;
             }
             if self.clock.now() >= deadline {
                 tracing::warn!(
                     "stopping before the join has finished: if `starling status` lists this node, \
                      run `starling remove` for it"
                 );
-                return None;
+                return false;
             }
             sleep(PAUSE).await;
         }

@@ -232,6 +232,7 @@ impl NodeParts {
     /// The source of the `system_views` tables.
     fn views(&self) -> Arc<Views> {
         let views = Views {
+            moves: Arc::clone(&self.moves),
             upkeep: self.threads.upkeep(),
             replica: Arc::clone(&self.replica),
             reports: Arc::clone(&self.reports),

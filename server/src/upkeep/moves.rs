@@ -460,7 +460,8 @@ impl Moves {
                         tracing::warn!(
                             "this node was removed from the cluster as lost: its data directory \
                              may have rows that no other node has, such as the only copy of writes \
-                             at ONE. To join again, start with an empty one"
+                             at ONE. To join again, start with an empty one, or mount this node's \
+                             volume if it is missing"
                         );
                         self.gone.given_up.notify_one();
                         return;

@@ -1,32 +1,51 @@
 //! `node.on_empty_disk`: nodes return with their names and without their data.
 
+use std::fs;
 use std::net::IpAddr;
 
 use anyhow::{Result, ensure};
 use harness::admin::{self, status};
 use harness::cluster::{MOVED_WITHIN, settle};
-use harness::{Cluster, Node, wait};
+use harness::commands::{run_on, succeed};
+use harness::{Advice, Cluster, Consistency, Node, wait};
 
 use super::ENDS_WITHIN;
 use super::application::{Application, DEFINITIONS};
 
 const UNRECORDED: &str = "name is not recorded yet";
+const ROWS: usize = 20;
 
 /// Starts three named nodes. The fourth only reserves an address.
 fn start(test: &str, mode: &str) -> Result<Cluster> {
+    start_with_seeds(test, mode, 3)
+}
+
+fn start_with_seeds(test: &str, mode: &str, seeds: usize) -> Result<Cluster> {
     let mut builder = Cluster::builder(test)
         .nodes(4)
+        .seeds(seeds)
         .shipped_timeouts()
         .set(&format!("node.on_empty_disk={mode}"))
         .set("moves.settle=200ms")
         .set("testing.replace_after_s=2")
-        .listed(&["writes at ONE", UNRECORDED]);
+        .listed(&["writes at ONE", "new store id", UNRECORDED]);
     for node in 0..3 {
         builder = builder.set_on(node, &format!("node.name=db-{node}"));
     }
     let cluster = builder.start_first(3)?;
-    cluster.define(DEFINITIONS)?;
+    cluster.define(&[DEFINITIONS, &["CREATE TABLE app.t (k int PRIMARY KEY)"]].concat())?;
+    let mut client = cluster.nodes()[0].client()?;
+    for key in 0..ROWS {
+        client.run_at(&format!("INSERT INTO app.t (k) VALUES ({key})"), Consistency::All)?;
+    }
     Ok(cluster)
+}
+
+/// Checks that three members remain, and that each has all rows.
+fn finish(cluster: Cluster) -> Result<()> {
+    cluster.wait_settled(3)?;
+    cluster.expect_rows("SELECT k FROM app.t", 0..ROWS)?;
+    cluster.finish()
 }
 
 /// Kills a node, empties its directory, and returns its host id.
@@ -37,13 +56,29 @@ fn lose_volume(cluster: &mut Cluster, node: usize) -> Result<String> {
     Ok(host)
 }
 
-/// Waits until a node gives `reason` for not being ready. Fails if it is ready meanwhile.
-fn wait_unready(node: IpAddr, reason: &str) -> Result<()> {
+/// Stops a node and sets its directory aside, until [`Node::go_back`].
+fn unmount(node: &mut Node) -> Result<()> {
+    node.stop()?;
+    node.back_up()?;
+    node.empty()
+}
+
+/// Waits until a node gives `reason` for not being ready, and returns its whole response. Fails if
+/// it is ready meanwhile.
+fn wait_unready(node: IpAddr, reason: &str) -> Result<String> {
     wait::until(reason, MOVED_WITHIN, || {
         let Ok((code, text)) = admin::readiness(node) else { return Ok(None) };
         ensure!(code == 503, "expected {reason:?}, found {text:?}");
-        Ok(text.contains(reason).then_some(()))
+        Ok(text.contains(reason).then_some(text))
     })
+}
+
+/// Runs the first command that a waiting node advises, on the first node.
+fn follow_removal(cluster: &Cluster, waiting: IpAddr) -> Result<()> {
+    let text = wait_unready(waiting, "to replace it")?;
+    let advice = Advice::find(text.split("to replace it").next().unwrap_or_default(), "remove")?;
+    let advice = advice.on(cluster.addresses()[0]);
+    settle("the removal", || advice.follow()).map(drop)
 }
 
 /// Waits until a node logs its readiness after the offset `from`, and returns the text between.
@@ -139,8 +174,9 @@ fn a_node_waits_for_the_removal_and_the_old_disk_is_kept() -> Result<()> {
         cluster.node(2).kill()?;
     }
     cluster.node(2).start()?;
-    settle("the removal", || cluster.command(0, &["remove", &old]))?;
+    follow_removal(&cluster, address)?;
     wait_replaced(&mut cluster, 2)?;
+    cluster.expect_rows("SELECT k FROM app.t", 0..ROWS)?;
 
     cluster.node(2).stop()?;
     cluster.node(2).go_back()?;
@@ -178,7 +214,71 @@ fn replace_waits_while_a_replacement_is_not_safe() -> Result<()> {
     wait_unready(address, "needs all other members")?;
     cluster.node(1).start()?;
     wait_replaced(&mut cluster, 2)?;
-    cluster.finish()
+    finish(cluster)
+}
+
+#[test]
+fn replace_waits_for_a_recovering_replica_and_the_status_names_the_way_out() -> Result<()> {
+    let mut cluster = start_with_seeds("volume-recovery", "replace", 1)?;
+    let address = cluster.addresses()[2];
+    cluster.node(1).stop()?;
+    lose_volume(&mut cluster, 2)?;
+    succeed(&["rolled-back", &cluster.node(1).data_dir().to_string_lossy()])?;
+    (1..3).try_for_each(|node| cluster.node(node).start())?;
+    let reason = wait_unready(address, "--accept-loss")?;
+    ensure!(reason.contains("replacement waits") && reason.contains("recovering"), reason);
+    // The result is the same as if the recovery had begun just after the removal.
+    follow_removal(&cluster, address)?;
+    cluster.advice(0, "remove")?.follow()?;
+    cluster.wait_ready()?;
+    finish(cluster)
+}
+
+#[test]
+fn a_volume_that_returns_leaves_no_standby_behind() -> Result<()> {
+    let mut cluster = start("volume-returns", "wait")?;
+    let addresses = cluster.addresses();
+    let data_dir = cluster.node(2).data_dir();
+    let copy_of = |standby: IpAddr| data_dir.with_file_name(standby.to_string());
+    // The standby starts at another address, and then at the node's own.
+    for address in [addresses[3], addresses[2]] {
+        let node = cluster.node(2);
+        unmount(node)?;
+        node.replace_address(address);
+        node.start()?;
+        wait_unready(address, "to replace it")?;
+        node.stop()?;
+        node.copy_to(&copy_of(address))?;
+        node.go_back()?;
+        node.replace_address(addresses[2]);
+        node.start()?;
+        cluster.wait_ready()?;
+        cluster.wait_settled(3)?;
+    }
+    cluster.define(&["TRUNCATE app.last"])?;
+
+    let node = cluster.node(2);
+    unmount(node)?;
+    fs::rename(copy_of(addresses[2]), &data_dir)?;
+    node.start()?;
+    node.wait_end(ENDS_WITHIN)?;
+    ensure!(node.log()?.contains("mount this node's volume"));
+
+    // The volume returns after the removal, while the successor has the vote and no rows.
+    node.empty()?;
+    node.set("moves.settle=1h");
+    node.start()?;
+    follow_removal(&cluster, addresses[2])?;
+    cluster.node(2).stop()?;
+    cluster.node(2).go_back()?;
+    cluster.node(2).start()?;
+    let stay = cluster.advice(0, "stay")?;
+    let shown = run_on(addresses[0], &["status"])?.stdout;
+    ensure!(!shown.contains("starling remove"), shown);
+    stay.follow()?;
+    cluster.wait_settled(3)?;
+    wait_replaced(&mut cluster, 2)?;
+    finish(cluster)
 }
 
 #[test]
@@ -201,7 +301,7 @@ fn without_recorded_names_replace_waits_and_join_warns() -> Result<()> {
     cluster.node(2).set("node.on_empty_disk=replace");
     cluster.node(2).start()?;
     wait_unready(addresses[3], &format!("`starling remove {old}`"))?;
-    settle("the removal", || cluster.command(0, &["remove", &old]))?;
+    follow_removal(&cluster, addresses[3])?;
     wait_replaced(&mut cluster, 2)?;
-    cluster.finish()
+    finish(cluster)
 }

@@ -12,11 +12,12 @@
 //! even if none responds. `membership` queries them, and `upkeep/anti_entropy` lowers the
 //! fence. A peer that reports a rollback later raises it again.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use arc_swap::ArcSwapOption;
-use ring::StoreId;
+use arc_swap::{ArcSwap, ArcSwapOption};
+use ring::{HostId, StoreId};
 
 use crate::faults::{Fault, Faults};
 use crate::store::commit::{CommitError, CommitHandle};
@@ -30,6 +31,8 @@ pub struct Fence {
     exchanged: ArcSwapOption<StoreId>,
     /// Whether the peers have been queried about this store since the start.
     has_asked: AtomicBool,
+    /// The replicas that were down when the recovery last found too few live ones.
+    pub(crate) awaited: ArcSwap<BTreeSet<HostId>>,
 }
 
 impl Fence {
@@ -40,7 +43,7 @@ impl Fence {
     pub fn load(engine: &dyn Engine, commits: CommitHandle) -> Result<Self, EngineError> {
         let exchanged = recovered_store(engine)?.map(Arc::new);
         let (exchanged, has_asked) = (ArcSwapOption::new(exchanged), AtomicBool::new(false));
-        Ok(Self { commits, exchanged, has_asked })
+        Ok(Self { commits, exchanged, has_asked, awaited: ArcSwap::default() })
     }
 
     /// Applies the planted bug that fences a new node.

@@ -250,6 +250,10 @@ impl<'a> Recovery<'a> {
             }
         }
         let faults = self.service.options.faults;
+        let blocked = partitions.values().filter(|others| !others.are_enough(faults, |_| true));
+        let replicas = blocked.flat_map(|others| others.lists.iter().flatten().copied());
+        let down: BTreeSet<_> = replicas.filter(|host| !alive.contains(host)).collect();
+        self.service.fence.awaited.store(down.into());
         let mut given = BTreeSet::new();
         for share in shares {
             let is_open = |partition: &u16| {
