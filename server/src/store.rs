@@ -14,7 +14,10 @@
 //!              INGESTIONS  the WAL has counted at least this many ingested files
 //!              ingest/     sorted files that are about to be ingested
 //!              DAMAGED     corruption was found: the next start salvages the readable rows
-//!          rows.damaged-3/ the most recent damaged store, kept for inspection
+//!              READ_ERROR  a read has failed repeatedly: the next start looks for bad sectors
+//!              unreadable/ the originals of files that had bad sectors
+//!          rows.damaged-3/ a damaged store, kept for inspection
+//!              RECOVERED   other replicas had its rows: the next salvage deletes it
 //! ```
 //!
 //! This module reads the clock only to number change log entries, and takes
@@ -113,6 +116,7 @@ pub fn open(
     fresh: &mut dyn FnMut() -> u128,
 ) -> Result<OpenStore, OpenError> {
     let directory = DataDirectory::lock(path)?;
+    rocks::sectors::replace_unreadable(&directory.rows_path(), false)?;
     identity::refuse_newer_format(&directory)?;
     let salvage = Salvage::of(directory.path(), directory.rows_path(), options);
     let engine: Arc<dyn Engine> = Arc::new(salvage.open()?);

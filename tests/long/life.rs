@@ -11,7 +11,8 @@
 //! run in which a background job has never worked (`jobs`).
 //!
 //! `LIFE_S` sets the duration. `LIFE_SEED` replays a seed, with the same tables, operations and
-//! faults but different timing. `LIFE_SET` gives all nodes one more setting.
+//! faults but different timing. `LIFE_SET` gives all nodes one more setting. `LIFE_ONLY` names
+//! the only operation beside the backups, such as `Salvage`.
 
 mod checks;
 mod deck;

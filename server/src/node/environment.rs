@@ -25,7 +25,7 @@ use crate::coord::BATCH_DOTS_MAX;
 use crate::network::{Network, TcpNetwork};
 use crate::replica::DiskPool;
 use crate::store::commit::{CommitFailure, CommitLoop};
-use crate::store::engine::{Engine, EngineError};
+use crate::store::engine::Engine;
 
 /// Time, randomness, network, credentials and threads.
 #[derive(Debug)]
@@ -171,13 +171,11 @@ impl CommitLoopHandle {
     ) -> io::Result<Self> {
         match threads {
             Threads::Own { .. } => {
+                let damage = engine.maintenance().watch_damage();
                 let thread = commit_loop.spawn(move |failure| match failure {
-                    // The engine has already reported the damage to its watchers.
-                    CommitFailure::Log(EngineError::Corrupt { reason }) => {
-                        tracing::error!(
-                            reason,
-                            "the store is damaged and no longer accepts writes"
-                        );
+                    // The node restarts.
+                    CommitFailure::Log(error) if damage.borrow().is_some() => {
+                        tracing::error!(%error, "the store no longer accepts writes");
                     }
                     // A stop fails a stalled commit, and the process is then exiting already.
                     _ if !engine.maintenance().stop() => {}

@@ -119,7 +119,7 @@ pub async fn run(
 }
 
 fn restart() -> Ended {
-    tracing::warn!("store damaged: restarting to recover readable rows");
+    tracing::warn!("the store may be damaged: restarting to check it and recover readable rows");
     Ended::Damaged
 }
 

@@ -152,6 +152,11 @@ impl EngineError {
     pub fn io(error: &io::Error, doing: &str) -> Self {
         Self::Io { kind: error.kind(), reason: format!("{doing}: {error}") }
     }
+
+    /// Whether the content of a file has caused the error, and not the disk or the machine.
+    pub(super) fn is_of_content(&self) -> bool {
+        matches!(self, Self::Corrupt { .. } | Self::Io { kind: io::ErrorKind::InvalidData, .. })
+    }
 }
 
 /// Metrics of an engine since it was opened.

@@ -32,6 +32,7 @@ mod read_time;
 mod reclaim;
 mod reread;
 mod room;
+pub(super) mod sectors;
 mod small_tables;
 mod table_format;
 mod uncached;
@@ -155,7 +156,8 @@ impl RocksEngine {
             .map_err(|error| EngineError::io(&error, &format!("create {}", path.display())))?;
         headers::repair(path)?;
         ingest::remove_leftovers(path);
-        let is_new = !path.join("CURRENT").exists();
+        let has_current = path.join("CURRENT").try_exists();
+        let is_new = !has_current.map_err(|error| EngineError::io(&error, "find CURRENT"))?;
         if is_new && leave_out::holds_tables(path)? {
             return Err(EngineError::Corrupt { reason: "the file CURRENT is missing".to_owned() });
         }
@@ -239,22 +241,47 @@ impl RocksEngine {
             .map_err(|error| self.noted(read_error(error)))
     }
 
-    /// If `error` is the first corruption found, records it on disk and notifies subscribers.
+    /// If `error` is the first sign of damage, records it on disk and notifies subscribers. For a
+    /// read error, the next start decides whether it is damage.
     fn noted(&self, error: EngineError) -> EngineError {
-        if let EngineError::Corrupt { reason } = &error {
-            self.damage.send_if_modified(|known| {
-                let is_news = known.is_none();
-                if is_news {
-                    tracing::error!(reason, "the store is damaged");
-                    if let Err(error) = salvage::mark_damaged(&self.path, reason) {
-                        tracing::error!(%error, "could not record the damage on disk");
-                    }
-                    *known = Some(reason.clone());
-                }
-                is_news
-            });
-        }
+        let is_corrupt = matches!(error, EngineError::Corrupt { .. });
+        let reason = match &error {
+            EngineError::Corrupt { reason } => reason,
+            EngineError::Io { reason, .. }
+                if !self.is_damaged() && sectors::fails_again(&self.path, reason) =>
+            {
+                reason
+            }
+            // After a failed read of a compaction, RocksDB refuses writes until it is opened again.
+            EngineError::SyncFailed { reason }
+                if sectors::failed_read(&self.path, reason).is_some() =>
+            {
+                reason
+            }
+            _ => return error,
+        };
+        self.damage.send_if_modified(|known| {
+            if known.is_some() {
+                return false;
+            }
+            let recorded = if is_corrupt {
+                tracing::error!(reason, "the store is damaged");
+                salvage::mark_damaged(&self.path, reason)
+            } else {
+                tracing::error!(reason, "a file of the store cannot be read");
+                sectors::note_read_error(&self.path, reason)
+            };
+            if let Err(error) = recorded {
+                tracing::error!(%error, "could not record the damage on disk");
+            }
+            *known = Some(reason.clone());
+            true
+        });
         error
+    }
+
+    fn is_damaged(&self) -> bool {
+        self.damage.borrow().is_some()
     }
 
     /// Whether the store has a family. Only one that was opened read-only can lack any.
@@ -472,6 +499,10 @@ impl Maintenance for RocksEngine {
         self.read_tables(from, rest)
     }
 
+    fn release_damaged(&self) {
+        salvage::release(&self.path);
+    }
+
     fn watch_damage(&self) -> watch::Receiver<Option<String>> {
         self.damage.subscribe()
     }
@@ -481,13 +512,21 @@ fn read_error(error: rocksdb::Error) -> EngineError {
     let kind = error.kind();
     let reason = error.into_string();
     match kind {
+        // RocksDB reports some errors of the operating system as corruption.
+        _ if is_of_system(&reason) => EngineError::Io { kind: std::io::ErrorKind::Other, reason },
         ErrorKind::Corruption => EngineError::Corrupt { reason },
         // A file in the manifest is missing. The crate does not expose the subtype of I/O errors.
         ErrorKind::IOError if reason.contains("No such file") => EngineError::Corrupt { reason },
         ErrorKind::Incomplete => EngineError::NotCached,
         ErrorKind::ShutdownInProgress => EngineError::Closed,
-        _ => EngineError::Io { kind: std::io::ErrorKind::Other, reason },
+        _ => EngineError::Io { kind: std::io::ErrorKind::InvalidData, reason },
     }
+}
+
+/// Whether a message of RocksDB has an error of the operating system that no wrong byte explains.
+fn is_of_system(message: &str) -> bool {
+    let is_explained = ["No such file", "Invalid argument"].iter().any(|it| message.contains(it));
+    message.contains("IO error") && !is_explained
 }
 
 #[cfg(test)]

@@ -9,7 +9,8 @@
 //!
 //! Invariants:
 //!
-//! - No readable row is dropped, and no row is invented.
+//! - No readable row is dropped, and no row is invented. Any error of the disk ends the salvage,
+//!   because bad [`sectors`] have become wrong bytes before it.
 //! - Key ranges in which older versions were read from beneath the damage are recorded
 //!   ([`suspect_ranges`]), because their rows may have been deleted and purged since.
 //! - The next start can resume after a crash between any two steps. Before the first rename, the
@@ -21,12 +22,12 @@
 //! peers may remember dots that were lost. A seed therefore loses its vote until its old store id
 //! is replaced with the new one.
 //!
-//! The most recent damaged directory is kept for inspection. Marks are not copied, because they
-//! refer to sequence numbers of the old store.
+//! A damaged directory is kept for inspection. The next salvage deletes it only if other replicas
+//! had its rows. Marks are not copied, because they refer to sequence numbers of the old store.
 
 mod copy;
 
-use std::fs;
+use std::fs::{self, File};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
@@ -35,11 +36,14 @@ use schema::KeyRange;
 use super::directory::{read_small, replace, sync_directory};
 use super::engine::{Engine as _, EngineError, Family};
 use super::records::suspect_ranges;
-use super::rocks::{RocksEngine, RocksOptions};
+use super::rocks::{RocksEngine, RocksOptions, sectors};
 use copy::SalvageCopier;
 
 /// The file that marks a rows directory as damaged. It contains the reason.
 pub(super) const NOTE: &str = "DAMAGED";
+
+/// The file that allows the deletion of a damaged directory.
+const RELEASED: &str = "RECOVERED";
 
 /// A longer reason is truncated.
 const REASON_MAX: usize = 1_000;
@@ -54,6 +58,12 @@ pub(super) fn mark_damaged(rows: &Path, reason: &str) -> Result<(), EngineError>
 pub(super) fn count(rows: &Path) -> u64 {
     let home = rows.parent().unwrap_or(rows);
     damaged(home).unwrap_or_default().last().map_or(0, |(number, _)| *number)
+}
+
+/// See [`super::engine::Maintenance::release_damaged`].
+pub(super) fn release(rows: &Path) {
+    // If this fails, the directory is only kept longer.
+    _ = File::create(rows.with_file_name(format!("{DAMAGED}{}", count(rows))).join(RELEASED));
 }
 
 /// Opens the rows of a data directory, and salvages them if they are damaged.
@@ -90,15 +100,21 @@ impl<'a> Salvage<'a> {
     /// Opens the rows, after salvaging them if they are damaged.
     pub(super) fn open(&self) -> Result<RocksEngine, EngineError> {
         self.resume()?;
-        let damage = match read_small(&self.rows.join(NOTE))? {
-            Some(reason) => String::from_utf8_lossy(&reason).into_owned(),
-            None => match RocksEngine::open(&self.rows, self.options.clone()) {
-                Err(EngineError::Corrupt { reason }) => reason,
+        let open = || RocksEngine::open(&self.rows, self.options.clone());
+        let note = || read_small(&self.rows.join(NOTE));
+        if note()?.is_none() && !sectors::confirm_read_error(&self.rows)? {
+            match open() {
+                Err(EngineError::Corrupt { reason }) => mark_damaged(&self.rows, &reason)?,
+                Err(error) if sectors::fails_again(&self.rows, &error.to_string()) => {}
+                Err(EngineError::Io { .. }) => return open(),
                 opened => return opened,
-            },
-        };
-        self.run(&damage)?;
-        RocksEngine::open(&self.rows, self.options.clone())
+            }
+        }
+        sectors::replace_unreadable(&self.rows, true)?;
+        if let Some(reason) = note()? {
+            self.run(&String::from_utf8_lossy(&reason))?;
+        }
+        open()
     }
 
     /// Finishes a salvage that a crash interrupted between the two renames.
@@ -112,10 +128,12 @@ impl<'a> Salvage<'a> {
 
     fn run(&self, reason: &str) -> Result<(), EngineError> {
         tracing::error!(reason, "the store is damaged: recovering readable rows");
+        // Nothing is deleted on a disk that cannot sync a new file.
         mark_damaged(&self.rows, reason)?;
         let earlier = damaged(self.home)?;
-        // Delete earlier damaged directories, because the salvage may need their space.
-        earlier.iter().try_for_each(|(_, path)| remove(path))?;
+        // The salvage may need their space.
+        let mut released = earlier.iter().filter(|(_, path)| path.join(RELEASED).exists());
+        released.try_for_each(|(_, path)| remove(path))?;
         remove(&self.new)?;
         let salvaged = self.fill()?;
         let number = earlier.last().map_or(0, |(number, _)| *number) + 1;
@@ -128,7 +146,7 @@ impl<'a> Salvage<'a> {
         tracing::warn!(
             copied, gaps, kept = %kept.display(),
             "recovered the readable rows of a damaged store under a new store id; if this node is \
-             a seed, run `starling seed replace OLD NEW` to restore its vote"
+             a seed, `starling status` names the command that restores its vote"
         );
         Ok(())
     }
@@ -137,7 +155,7 @@ impl<'a> Salvage<'a> {
     fn fill(&self) -> Result<Salvaged, EngineError> {
         let target = RocksEngine::open(&self.new, self.options.clone())?;
         let mut copying = SalvageCopier::new(&target);
-        let (gaps, suspect_ranges) = match self.damaged_rows() {
+        let (gaps, suspect_ranges) = match self.damaged_rows()? {
             Some(source) => {
                 let mut stored = whole();
                 stored.retain(|(family, _)| source.rows.has_family(*family));
@@ -159,23 +177,15 @@ impl<'a> Salvage<'a> {
     }
 
     /// Opens the damaged store as it is or, if that fails, without its unreadable files.
-    fn damaged_rows(&self) -> Option<Source> {
-        let opened = RocksEngine::open_read_only(&self.rows, self.options.clone())
-            .map(|rows| Source { rows, lacks_files: false });
-        let opened = opened.or_else(|error| {
-            tracing::warn!(
-                %error,
-                "the damaged store cannot be opened: retrying without its unreadable files"
-            );
-            Ok(Source { rows: self.open_rest()?, lacks_files: true })
-        });
-        let log = |error: &EngineError| {
-            tracing::error!(
-                %error,
-                "the damaged store cannot be read at all: starting without its rows"
-            );
-        };
-        opened.inspect_err(log).ok()
+    fn damaged_rows(&self) -> Result<Option<Source>, EngineError> {
+        let whole = RocksEngine::open_read_only(&self.rows, self.options.clone());
+        let retry = "the damaged store cannot be opened: retrying without its unreadable files";
+        if let Some(rows) = unless_damaged(whole, retry)? {
+            return Ok(Some(Source { rows, lacks_files: false }));
+        }
+        let loss = "the damaged store cannot be read at all: starting without its rows";
+        let rest = unless_damaged(self.open_rest(), loss)?;
+        Ok(rest.map(|rows| Source { rows, lacks_files: true }))
     }
 
     /// Opens a copy of the store without its unreadable files. The damaged store itself is not
@@ -197,11 +207,22 @@ impl<'a> Salvage<'a> {
         if gaps.is_empty() {
             return Ok(0);
         }
-        match self.open_rest() {
-            Ok(rest) => drop(copying.copy(&rest, gaps)?),
-            Err(error) => tracing::error!(%error, "older versions of damaged rows cannot be read"),
+        let loss = "older versions of damaged rows cannot be read";
+        if let Some(rest) = unless_damaged(self.open_rest(), loss)? {
+            copying.copy(&rest, gaps)?;
         }
         Ok(gaps.len())
+    }
+}
+
+/// Logs an error that damage has caused, and returns any other.
+fn unless_damaged<T>(opened: Result<T, EngineError>, text: &str) -> Result<Option<T>, EngineError> {
+    match opened {
+        Err(error) if error.is_of_content() => {
+            tracing::error!(%error, "{text}");
+            Ok(None)
+        }
+        opened => opened.map(Some),
     }
 }
 

@@ -107,8 +107,8 @@ impl Kind {
         }
     }
 
-    /// Returns the non-empty files of this kind.
-    fn files(self, data: &Path) -> Result<Vec<PathBuf>> {
+    /// Returns the non-empty files of this kind, oldest first.
+    pub fn files(self, data: &Path) -> Result<Vec<PathBuf>> {
         let directory = if self == Self::Identity { data.to_owned() } else { data.join("rows") };
         let mut found = Vec::new();
         for entry in fs::read_dir(directory)? {
@@ -155,18 +155,26 @@ pub fn damage(data: &Path, kind: Kind, chance: &mut TestRng) -> Result<Option<Ap
     Ok(Some(AppliedDamage { damage, file, at, sound }))
 }
 
+/// Returns the `SSTables` of the rows and the ingested ones, oldest first and with their sizes. The
+/// output of an interrupted compaction does not count, because the next start deletes it.
+pub fn row_tables(data: &Path) -> Result<Vec<(PathBuf, usize)>> {
+    let with_size = |path: PathBuf| {
+        let content = fs::read(&path).ok().filter(|it| it.ends_with(&TABLE_MAGIC))?;
+        let has = |text: &[u8]| content.windows(text.len()).rev().any(|it| it == text);
+        // These are parts of the properties: `rocksdb.column.family.name` with its value, and more.
+        (has(b"namerows") || has(b"xternal_sst_file.")).then_some((path, content.len()))
+    };
+    Ok(Kind::Table.files(data)?.into_iter().filter_map(with_size).collect())
+}
+
+/// Returns the largest of the [`row_tables`].
+pub fn largest_table(data: &Path) -> Result<PathBuf> {
+    Ok(row_tables(data)?.into_iter().max_by_key(|it| it.1).context("there is no table")?.0)
+}
+
 /// Flips a bit in the middle of the largest `SSTable`, which corrupts one of its data blocks.
-/// Those of the journal do not count, because no query reads them. Neither does the output of an
-/// interrupted compaction, which the next start deletes.
 pub fn flip_in_largest_table(data: &Path) -> Result<()> {
-    let mut tables = Kind::Table.files(data)?;
-    // This is the end of the property `rocksdb.column.family.name`, and its value.
-    let is_journal = |content: &[u8]| content.windows(11).any(|it| it == b"namejournal");
-    tables.retain(|path| {
-        fs::read(path).is_ok_and(|it| it.ends_with(&TABLE_MAGIC) && !is_journal(&it))
-    });
-    tables.sort_by_key(|path| fs::metadata(path).map_or(0, |metadata| metadata.len()));
-    let table = tables.pop().context("there is no table")?;
+    let table = largest_table(data)?;
     let content = fs::read(&table)?;
     let middle = content.len() / 2;
     let handle = OpenOptions::new().write(true).open(&table)?;

@@ -10,6 +10,7 @@ pub const DAMAGE: &[&str] = &[
     "salvag",
     "cannot be opened",
     "cannot be read",
+    "Input/output error",
     // Any job may be writing when a compaction finds the damage.
     "no longer accepts writes",
     "rocksdb",

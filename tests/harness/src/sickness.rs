@@ -1,10 +1,10 @@
 //! Makes a node sick from outside, so that it works with a program without fault injection.
 //!
-//! A preloaded library (`sickness.c`) shifts the wall clock and holds up fsyncs. A disk that can be
-//! full is a tmpfs that shrinks, which requires root.
+//! A preloaded library (`sickness.c`) shifts the wall clock, holds up fsyncs and fails reads. A
+//! disk that can be full is a tmpfs that shrinks, which requires root.
 
 use std::fs::{self, File};
-use std::os::unix::fs::{FileExt as _, symlink};
+use std::os::unix::fs::{FileExt as _, MetadataExt as _, symlink};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -25,13 +25,20 @@ pub const WARNINGS: &[&str] = &[
 /// The size of a disk that is not full. Only its files take memory.
 const DISK_BYTES: u64 = 8 << 30;
 
-/// A fault after which a node still runs.
+/// The number of failed reads of a sector that stays bad.
+pub const LASTING: u64 = 1 << 62;
+
+/// A fault of a node's machine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Sickness {
     /// The disk has so many free bytes.
     FullDisk(u64),
     /// No fsync returns.
     HangingSync,
+    /// Every fsync fails.
+    FailingSync,
+    /// Every read of a file fails. The end of this also heals a bad sector.
+    FailingReads,
     /// The process is stopped.
     Pause,
     /// The wall clock is so many seconds ahead.
@@ -57,7 +64,7 @@ impl SicknessControl {
             ensure!(compiler.status()?.success(), "cannot compile {}", source.display());
         }
         let path = home.with_extension("sickness");
-        fs::write(&path, [0, 0])?;
+        fs::write(&path, [0; 32])?;
         let state = File::options().write(true).open(&path)?;
         let command = [
             "env".to_owned(),
@@ -96,6 +103,8 @@ impl Sickness {
                 control.resize_disk(disk.f_blocks * disk.f_frsize - excess)
             }),
             Self::HangingSync => Ok(control.state.write_all_at(&[0, 1], 0)?),
+            Self::FailingSync => Ok(control.state.write_all_at(&[1], 2)?),
+            Self::FailingReads => Ok(control.state.write_all_at(&[1], 3)?),
             Self::Pause => node.pause(),
             Self::ClockAhead(seconds) => Ok(control.state.write_all_at(&[seconds, 0], 0)?),
         }
@@ -107,9 +116,18 @@ impl Sickness {
         match self {
             Self::FullDisk(_) => control.resize_disk(DISK_BYTES),
             Self::Pause => node.resume(),
-            Self::HangingSync | Self::ClockAhead(_) => {
-                Ok(control.state.write_all_at(&[0, 0], 0)?)
-            }
+            _ => Ok(control.state.write_all_at(&[0; 32], 0)?),
         }
     }
+}
+
+/// Makes the node's next reads of the 4 KiB at this percentage of a file fail with `EIO`. While the
+/// result is open, no other file can get the same inode.
+pub fn spoil_sector(node: &Node, path: &Path, percent: u64, failures: u64) -> Result<File> {
+    let file = File::open(path)?;
+    let metadata = file.metadata()?;
+    let offset = metadata.len().saturating_sub(1) * percent / 100 / 4096 * 4096;
+    let fields = [metadata.ino(), offset, failures].map(u64::to_le_bytes);
+    node.sickness()?.state.write_all_at(fields.as_flattened(), 8)?;
+    Ok(file)
 }

@@ -6,13 +6,17 @@
 //! `CORRUPTIONS` raises the count above that of `make test-long`, as `make prove-power` does.
 
 use std::collections::BTreeSet;
+use std::fs;
 use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
+use harness::commands::run_on;
 use harness::damage::{self, AppliedDamage, KINDS, Kind};
 use harness::ledger::Ledger;
-use harness::{Client, Cluster, Consistency, Node, Reply, Tear, TestRng, admin, log, wait};
+use harness::sickness::{LASTING, Sickness, spoil_sector};
+use harness::{Advice, Client, Cluster, Consistency, Node, Reply, Tear, TestRng};
+use harness::{admin, log, place, wait};
 
 use super::load::read_back_at;
 
@@ -88,6 +92,132 @@ fn a_salvage_resumes_after_power_cuts_and_loses_one_block() -> Result<()> {
     ensure!(salvages > 0, "the node detected nothing");
     ensure!(lost <= BLOCK_ROWS, "{lost} rows are lost");
     cluster.finish()
+}
+
+#[test]
+fn a_bad_sector_in_any_file_is_repaired_from_peers() -> Result<()> {
+    let builder = Cluster::builder("bad-sectors").with_sickness(NODES).listed(log::DAMAGE);
+    let mut cluster = builder.start()?;
+    define(&cluster, NODES)?;
+    let mut rows = 0;
+    write(&cluster, &mut rows, ROWS)?;
+    let victim = NODES - 1;
+    let address = cluster.addresses()[victim];
+    let data = cluster.node(victim).data_dir();
+    let objects = place::scratch("bad-sectors")?;
+    let backup = ["backup", "--to", &format!("file://{}", objects.path().display())];
+    // Only the backup reads the first sector, and the others are read by the start.
+    let sectors = [(Kind::Table, 50), (Kind::Table, 100), (Kind::Log, 0), (Kind::Manifest, 0)];
+    for (kind, percent) in sectors.into_iter().chain([(Kind::Current, 0), (Kind::Identity, 0)]) {
+        eprintln!("a bad sector at {percent}% of a {kind:?}");
+        cluster.command(victim, &["repair", "--wait"])?;
+        write(&cluster, &mut rows, ROWS_MORE)?;
+        cluster.wait_equal()?;
+        let store = admin::status(address)?.store;
+        let node = cluster.node(victim);
+        let is_serving = percent == 50;
+        if !is_serving {
+            node.kill()?;
+        }
+        let file = match kind {
+            Kind::Table => damage::largest_table(&data)?,
+            _ => kind.files(&data)?.pop().context("there is no such file")?,
+        };
+        let _spoilt = spoil_sector(node, &file, percent, LASTING)?;
+        if is_serving {
+            let failed = run_on(address, &backup)?;
+            ensure!(!failed.status.success(), "{failed:?}");
+            Advice::find(&failed.stderr, "repair")?.on(address).follow()?;
+        } else {
+            node.start()?;
+        }
+        wait::until_ok("a new store id", LIMIT, || {
+            ensure!(admin::status(address)?.store != store);
+            Ok(())
+        })?;
+        cluster.wait_ready()?;
+        cluster.wait_alive()?;
+        give_vote_back(&cluster)?;
+        expect_all_rows(&cluster, rows)?;
+    }
+    // A bad sector in the WAL or the identity file causes no salvage.
+    assert_eq!(admin::counter(address, SALVAGES)?, 4);
+    ensure!(!data.join("rows.damaged-3").exists(), "the peers had all its rows");
+    cluster.command(victim, &backup)?;
+    cluster.finish()
+}
+
+#[test]
+fn a_lone_node_gives_up_rows_only_for_a_lasting_error_in_a_part_of_a_file() -> Result<()> {
+    let builder = Cluster::builder("failing-disk").nodes(1).seeds(0).with_sickness(1);
+    let mut cluster = builder.set("store.memtable_bytes=1MiB").listed(log::DAMAGE).start()?;
+    define(&cluster, 1)?;
+    let mut rows = 0;
+    write(&cluster, &mut rows, ROWS)?;
+    let address = cluster.addresses()[0];
+    let data = cluster.node(0).data_dir();
+    let store = admin::status(address)?.store;
+    let folder = place::scratch("failing-disk")?;
+    let url = format!("file://{}", folder.path().display());
+    cluster.command(0, &["backup", "--to", &url])?;
+    let restarts = |node: &Node| anyhow::Ok(node.log()?.matches("restarting").count());
+    // Each scrub flushes a row, so that compactions read the sector too. They may also remove it.
+    let fail_until_restart = |cluster: &mut Cluster, failures| {
+        let node = &cluster.nodes()[0];
+        let before = restarts(node)?;
+        let mut spoilt = Vec::new();
+        wait::until_ok("a restart", LIMIT, || {
+            if restarts(node)? == before {
+                spoilt.push(spoil_sector(node, &damage::largest_table(&data)?, 50, failures)?);
+                node.client()?
+                    .run("DELETE FROM app.lww WHERE k IN (-1, -2, -3, -4, -5, -6, -7, -8)")?;
+                cluster.command(0, &["repair", "--wait"])?;
+            }
+            ensure!(restarts(node)? > before && admin::is_ready(address));
+            Ok(())
+        })?;
+        Sickness::FailingReads.end(node)
+    };
+
+    // A single failure restarts the node once a compaction meets it.
+    fail_until_restart(&mut cluster, 1)?;
+    for sickness in [Sickness::FailingReads, Sickness::FailingSync] {
+        let node = cluster.node(0);
+        node.kill()?;
+        let log = Kind::Log.files(&data)?.pop().context("there is no WAL")?;
+        let _spoilt = spoil_sector(node, &log, 0, LASTING)?;
+        let names = || anyhow::Ok(fs::read_dir(data.join("rows"))?.count());
+        let before = names()?;
+        sickness.begin(node)?;
+        node.start()?;
+        assert_eq!(node.wait_end(LIMIT)?.code(), Some(1), "{sickness:?}");
+        assert_eq!(names()?, before, "{sickness:?}");
+        sickness.end(node)?;
+        node.start()?;
+        cluster.wait_ready()?;
+    }
+    assert_eq!(admin::status(address)?.store, store);
+    expect_all_rows(&cluster, rows)?;
+
+    for salvages in 1..=2 {
+        fail_until_restart(&mut cluster, LASTING)?;
+        assert_eq!(admin::counter(address, SALVAGES)?, salvages);
+    }
+    ensure!(data.join("rows.damaged-1/unreadable").exists(), "the only copy was deleted");
+    let lost = 2 * rows as usize - read_all(cluster.node(0), rows, Consistency::One)?.len();
+    // A sector holds about ten compressed blocks.
+    ensure!(lost <= 2 * 10 * BLOCK_ROWS, "{lost} rows are lost");
+    ensure!(cluster.node(0).log()?.contains("check the rows, or restore a backup"));
+    cluster.command(0, &["restore", "--from", &url])?;
+    expect_all_rows(&cluster, rows)?;
+    cluster.finish()
+}
+
+fn expect_all_rows(cluster: &Cluster, rows: u32) -> Result<()> {
+    for node in cluster.nodes() {
+        assert_eq!(read_all(node, rows, Consistency::One)?.len(), 2 * rows as usize);
+    }
+    Ok(())
 }
 
 /// Counts of detected and harmless corruptions.
@@ -179,15 +309,13 @@ fn judge(cluster: &mut Cluster, victim: usize, rows: u32, before: &View) -> Resu
     Ok(is_noticed)
 }
 
-/// Runs `starling seed replace` for a seed with a new store id, as its log advises.
+/// Runs `starling seed replace` for a seed with a new store id, as its status advises.
 fn give_vote_back(cluster: &Cluster) -> Result<()> {
-    let states = cluster.nodes().iter().map(|node| admin::status(node.address()));
-    let states = states.collect::<Result<Vec<_>>>()?;
-    let acceptors = &states[0].acceptors;
-    let lost = acceptors.iter().find(|it| !states.iter().any(|state| state.store == **it));
-    let new = states.iter().find(|state| !acceptors.contains(&state.store));
-    if let (Some(lost), Some(new)) = (lost, new) {
-        cluster.command(0, &["seed", "replace", lost, &new.store])?;
+    for (node, address) in cluster.addresses().into_iter().enumerate() {
+        let status = admin::status(address)?;
+        if !status.acceptors.contains(&status.store) {
+            cluster.advice(node, "seed replace")?.on(address).follow()?;
+        }
     }
     Ok(())
 }

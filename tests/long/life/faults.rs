@@ -1,17 +1,19 @@
 //! The faults of processes, machines and links: how each is injected and healed.
 
+use std::fs;
 use std::os::unix::process::ExitStatusExt as _;
 use std::thread;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use harness::cluster::READY_LIMIT;
 use harness::proxy::Condition;
-use harness::sickness::Sickness;
-use harness::{Cluster, Node};
+use harness::sickness::{LASTING, Sickness, spoil_sector};
+use harness::{Cluster, Node, admin, damage};
 use rustix::process::Signal;
 
 use super::load::Load;
+use super::operations::{command, retry};
 use super::tables::tick;
 use super::{FILLABLE, NODES};
 
@@ -137,6 +139,37 @@ pub(super) fn sicken(
     sickness.end(victim)?;
     tell_models(tick());
     Ok(())
+}
+
+/// Gives a member a bad sector, and scrubs it until it has salvaged its store. Then follows the
+/// manual.
+pub(super) fn salvage_bad_sector(cluster: &mut Cluster, victim: usize) -> Result<()> {
+    let node = &cluster.nodes()[victim];
+    let address = node.address();
+    let before = retry(|| admin::status(address))?;
+    let mut spoilt = Vec::new();
+    // Each attempt chooses the file again, because a compaction may have removed the last one.
+    let store = retry(|| {
+        let store = admin::status(address)?.store;
+        if store != before.store {
+            return Ok(store);
+        }
+        // Damage in a newer file could uncover a purged LWW row, which the guarantees allow.
+        let tables = damage::row_tables(&node.data_dir())?;
+        if let Some((oldest, _)) = tables.iter().find(|(_, bytes)| *bytes > 64 << 10) {
+            spoilt.push(spoil_sector(node, oldest, 25, LASTING)?);
+        }
+        command(address, &["repair"])?;
+        bail!("{address} has not salvaged its store yet")
+    })?;
+    Sickness::FailingReads.end(node)?;
+    cluster.wait_ready()?;
+    let damaged = cluster.nodes()[victim].data_dir().join("rows.damaged-1");
+    retry(|| fs::remove_dir_all(&damaged).context("the damaged store was not kept"))?;
+    if before.acceptors.contains(&before.store) {
+        retry(|| command(address, &["seed", "replace", &before.store, &store]))?;
+    }
+    cluster.wait_alive()
 }
 
 /// Kills a node. Fails if it had already exited, which the restart would hide.

@@ -19,11 +19,11 @@ use harness::cluster::{MOVED_WITHIN, settle};
 use harness::commands::{LIMIT, run_on};
 use harness::proxy::Condition;
 use harness::sickness::Sickness;
-use harness::{Client, Cluster, Consistency, Node, TestRng, admin, place, wait};
+use harness::{Client, Cluster, Consistency, Node, TestRng, admin, log, place, wait};
 use tempfile::TempDir;
 
 use super::deck::Deck;
-use super::faults::{FAULT_DURATION, Fault, SICKNESSES, sicken};
+use super::faults::{FAULT_DURATION, Fault, SICKNESSES, salvage_bad_sector, sicken};
 use super::load::{Load, batch};
 use super::tables::{PARTITIONS, ROWS, Table, Usage, keys_of, tick};
 use super::{FILLABLE, NODES, SEEDS, snapshots};
@@ -57,9 +57,11 @@ pub(super) enum Operation {
     StartTwin,
     /// Restarts a member from a disk snapshot.
     RollBack,
+    /// Scrubs a member that has a bad sector.
+    Salvage,
 }
 
-const OPERATIONS: [Operation; 14] = [
+const OPERATIONS: [Operation; 15] = [
     Operation::Wait,
     Operation::Wait,
     Operation::Backup,
@@ -74,6 +76,7 @@ const OPERATIONS: [Operation; 14] = [
     Operation::ReplaceDisk,
     Operation::StartTwin,
     Operation::RollBack,
+    Operation::Salvage,
 ];
 
 #[derive(Debug, Clone, Copy)]
@@ -111,10 +114,14 @@ pub(super) struct Operator<'a> {
 
 impl<'a> Operator<'a> {
     pub(super) fn new(load: &'a Load, random: TestRng) -> Result<Self> {
+        let only = std::env::var_os("LIFE_ONLY");
+        let mut operations = OPERATIONS.to_vec();
+        operations.retain(|it| only.as_ref().is_none_or(|only| *only == *format!("{it:?}")));
+        ensure!(!operations.is_empty(), "LIFE_ONLY names no operation");
         Ok(Self {
             load,
             random,
-            operations: Deck::of(&OPERATIONS),
+            operations: Deck::of(&operations),
             fault_kinds: Deck::of(&[
                 FaultKind::Outage,
                 FaultKind::Outage,
@@ -188,6 +195,11 @@ impl<'a> Operator<'a> {
                 victims.retain(|member| *member != FILLABLE);
                 snapshots::roll_back(cluster, *self.random.of_these(&victims))?;
                 self.pass_lost_log(cluster)?;
+            }
+            Operation::Salvage => {
+                salvage_bad_sector(cluster, *self.random.of_these(&self.members))?;
+                self.pass_lost_log(cluster)?;
+                cluster.allow_logged(log::DAMAGE)?;
             }
             Operation::ReplaceDisk => {
                 let others: Vec<_> = self.members.iter().copied().filter(|it| *it > 0).collect();
@@ -328,7 +340,7 @@ pub(super) fn retry<T>(mut request: impl FnMut() -> Result<T>) -> Result<T> {
 }
 
 /// Runs `starling WORDS`.
-fn command(node: IpAddr, words: &[&str]) -> Result<()> {
+pub(super) fn command(node: IpAddr, words: &[&str]) -> Result<()> {
     check_outcome(words, run_on(node, words)?)
 }
 

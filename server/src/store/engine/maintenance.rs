@@ -134,8 +134,11 @@ pub trait Maintenance: Send + Sync {
         Ok(())
     }
 
-    /// Subscribes to the description of corruption, which the first reader that hits it publishes.
-    /// Even after corruption, a read returns correct data or an error.
+    /// Lets the next salvage delete the last damaged store, because other replicas had its rows.
+    fn release_damaged(&self) {}
+
+    /// Subscribes to the first corruption or lasting read error, after which the node must restart.
+    /// Even then, a read returns correct data or an error.
     fn watch_damage(&self) -> watch::Receiver<Option<String>> {
         watch::channel(None).1 // This engine cannot be corrupted.
     }

@@ -54,7 +54,9 @@ impl RocksEngine {
         copied.map_err(|error| match error.kind() {
             rocksdb::ErrorKind::ShutdownInProgress => EngineError::Closed,
             // An unwritable target directory does not mean that the store is corrupt.
-            _ => EngineError::Io { kind: ErrorKind::Other, reason: error.into_string() },
+            _ => {
+                self.noted(EngineError::Io { kind: ErrorKind::Other, reason: error.into_string() })
+            }
         })
     }
 

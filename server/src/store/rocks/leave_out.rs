@@ -15,12 +15,14 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::io::{Read as _, Seek as _, SeekFrom};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
-use rocksdb::{BottommostLevelCompaction, CompactOptions, DB, IteratorMode, Options};
+use rocksdb::{
+    BottommostLevelCompaction, CompactOptions, DB, InfoLogger, IteratorMode, LogLevel, Options,
+};
 
-use super::open::{ReplayMode, open_db, set_db_options, set_merge};
-use super::{RocksEngine, RocksOptions, headers, read_error};
+use super::open::{ReplayMode, log_line, open_db, set_db_options, set_merge};
+use super::{RocksEngine, RocksOptions, headers, is_of_system, read_error};
 use crate::store::engine::{EngineError, Family};
 use crate::store::index::entry;
 
@@ -57,7 +59,17 @@ impl RocksEngine {
         let mut how = Options::default();
         set_db_options(&mut how, &options);
         set_merge(&mut how, &Arc::default());
-        DB::repair(&how, rows).map_err(read_error)
+        // The repair also drops a file if the disk fails meanwhile, and only its log says so.
+        let failure = Arc::new(OnceLock::new());
+        let logged = Arc::clone(&failure);
+        how.set_info_logger(InfoLogger::new_callback_logger(LogLevel::Warn, move |level, line| {
+            log_line(level, line);
+            if is_of_system(line) {
+                _ = logged.set(std::io::Error::other(line));
+            }
+        }));
+        DB::repair(&how, rows).map_err(read_error)?;
+        failure.get().map_or(Ok(()), |error| Err(failed(error, rows)))
     }
 }
 
@@ -78,8 +90,7 @@ pub(super) fn reject_unlisted_sstables(db: &DB, rows: &Path) -> Result<(), Engin
 
 /// Whether an `SSTable` is complete. A crash during a flush leaves a partial one.
 fn is_whole(table: &Path) -> Result<bool, EngineError> {
-    let content = fs::read(table).map_err(|error| failed(&error, table))?;
-    Ok(content.ends_with(&TABLE_END))
+    tail_contains(table, TABLE_END.len() as u64, &TABLE_END)
 }
 
 /// Whether the directory holds `SSTables`, WAL files or manifests.

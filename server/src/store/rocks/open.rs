@@ -14,7 +14,8 @@ use rocksdb::{
 };
 
 use super::{
-    RocksOptions, dictionary, ingest, leave_out, partition_filter, read_error, table_format,
+    RocksOptions, dictionary, ingest, is_of_system, leave_out, partition_filter, read_error,
+    table_format,
 };
 use crate::store::engine::{EngineError, Family};
 use crate::store::merge::{MergeCounters, OPERATOR};
@@ -60,7 +61,7 @@ pub(super) fn open(
     mode: ReplayMode,
 ) -> Result<DB, EngineError> {
     match open_db(path, options, merges, mode) {
-        Err(error) if error.kind() == ErrorKind::Corruption => {
+        Err(error) if error.kind() == ErrorKind::Corruption && !is_of_system(error.as_ref()) => {
             open_with_damaged_log(path, options, merges, watermark, &error)
         }
         opened => opened.map_err(read_error),
@@ -213,7 +214,7 @@ pub(super) fn set_db_options(whole: &mut Options, options: &RocksOptions) {
 
 /// RocksDB's warnings are about its internal pacing, so they are logged as info. Its errors need
 /// the operator's attention.
-fn log_line(level: LogLevel, line: &str) {
+pub(super) fn log_line(level: LogLevel, line: &str) {
     match level {
         // A stop cancels flushes and compactions, such as the flush for a backup.
         LogLevel::Error if line.contains("Shutdown in progress") => {

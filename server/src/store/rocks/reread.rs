@@ -3,11 +3,12 @@
 //! A cached block may be corrupt on disk, which would go unnoticed until the next restart. RocksDB
 //! reads blocks only through its cache, so the scrub opens a second, [uncached] instance. That
 //! instance sees a fixed set of `SSTables`, which compactions may delete. If that happens, the
-//! scrub reopens the instance and resumes from its last position.
+//! scrub reopens the instance and resumes from its last position. It does the same after a read
+//! error that does not last.
 
 use rocksdb::{DB, ErrorKind, ReadOptions};
 
-use super::{RocksEngine, RocksOptions, headers, read_error, uncached};
+use super::{RocksEngine, RocksOptions, headers, is_of_system, read_error, uncached};
 use crate::store::engine::{EngineError, Family};
 
 /// The maximum number of consecutive attempts without progress.
@@ -30,25 +31,26 @@ impl RocksEngine {
     ) -> Result<(), EngineError> {
         // Flush first, because opening the second instance replays the WAL.
         self.flush()?;
-        headers::repair_open(&self.path, || self.pause_commits())?;
+        headers::repair_open(&self.path, || self.pause_commits()).map_err(|it| self.noted(it))?;
         let (mut place, mut tries) = (from.to_vec(), 0);
         loop {
             let before = place.clone();
-            let gone = match self.open_beside() {
+            let failure = match self.open_beside() {
                 Ok(db) => match read_on(&db, &mut place, rest) {
                     Ok(()) => return Ok(()),
-                    Err(error) if is_of_gone_table(&error) => error,
+                    Err(error) if is_of_gone_table(&error) || is_of_system(error.as_ref()) => error,
                     Err(error) => return Err(self.noted(read_error(error))),
                 },
                 Err(error) => error,
             };
             tries = if place == before { tries + 1 } else { 0 };
-            if tries == TRIES_MAX {
-                if is_of_damaged_table(&gone) {
-                    return Err(self.noted(read_error(gone)));
-                }
-                let reason = gone.into_string();
-                return Err(EngineError::Io { kind: std::io::ErrorKind::Other, reason });
+            if tries == TRIES_MAX && is_of_damaged_table(&failure) {
+                return Err(self.noted(read_error(failure)));
+            }
+            let reason = failure.into_string();
+            let error = self.noted(EngineError::Io { kind: std::io::ErrorKind::Other, reason });
+            if tries == TRIES_MAX || self.is_damaged() {
+                return Err(error);
             }
         }
     }

@@ -55,7 +55,7 @@ impl<'a> SalvageCopier<'a> {
     /// Copies the rows that `source` can read in these ranges. Returns the unreadable ranges.
     ///
     /// # Errors
-    /// Writing to the target failed.
+    /// The disk failed.
     pub(super) fn copy(
         &mut self,
         source: &dyn Engine,
@@ -123,7 +123,7 @@ impl<'a> SalvageCopier<'a> {
                 }
             }
         });
-        if let Some(failure) = failure {
+        if let Some(failure) = failure.or(read.clone().err().filter(|it| !it.is_of_content())) {
             return Err(failure);
         }
         Ok(read.err().map(|_| match (last, order) {

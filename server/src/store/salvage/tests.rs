@@ -346,13 +346,16 @@ fn a_salvage_resumes_after_a_crash_at_any_step() {
 }
 
 #[test]
-fn only_the_last_damaged_directory_is_kept() {
+fn a_salvage_deletes_only_the_damaged_directories_that_were_released() {
     let home = Home::filled();
-    for _ in 0..3 {
+    for is_released in [false, true, true] {
         mark_damaged(&home.rows(), "for a test").unwrap();
-        home.open();
+        let engine = home.open();
+        if is_released {
+            engine.maintenance().release_damaged();
+        }
     }
-    assert_eq!(home.names(), ["rows", "rows.damaged-3"]);
+    assert_eq!(home.names(), ["rows", "rows.damaged-1", "rows.damaged-3"]);
     assert_eq!(home.open().maintenance().stats().salvages, 3);
 }
 

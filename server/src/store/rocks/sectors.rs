@@ -1,0 +1,187 @@
+//! Turns bad sectors into wrong bytes, which the recovery and the salvage know how to handle.
+//!
+//! A running node only repeats a failed read. If that fails too, it records the error and restarts.
+//! The start then replaces the file by a copy in which the unreadable blocks are `0xFF`. A failed
+//! read can take seconds, and the salvage would read a bad sector hundreds of times.
+//!
+//! Invariant: a block is given up only if its read fails before and after a pause, and if the disk
+//! syncs a new file in between. Otherwise the disk may be unreachable, and no file changes.
+
+use std::fs::{self, File};
+use std::io::{self, BufWriter, Write};
+use std::ops::Range;
+use std::os::unix::fs::FileExt as _;
+use std::path::{Path, PathBuf};
+use std::thread::sleep;
+use std::time::Duration;
+
+use rustix::io::Errno;
+
+use super::leave_out::{is_table, list};
+use crate::store::directory::{create_private, read_small, replace, sync_directory};
+use crate::store::engine::EngineError;
+use crate::store::{identity, os_cache, salvage};
+
+/// How Linux reports a bad sector. With `O_DIRECT` it passes on medium and integrity errors.
+const ERRORS: [Errno; 3] = [Errno::IO, Errno::NODATA, Errno::ILSEQ];
+
+/// The file with the read error for which the node has restarted.
+const NOTE: &str = "READ_ERROR";
+
+/// The directory that keeps the originals of replaced files.
+const ORIGINALS: &str = "unreadable";
+
+/// How long a read must fail before the node restarts, and how long before a block is given up.
+const RESTART_PAUSE: Duration = Duration::from_secs(1);
+const DAMAGE_PAUSE: Duration = Duration::from_secs(5);
+
+const BLOCK_BYTES: u64 = 4 << 10;
+
+/// Returns the file and the bytes that an error message reports as unreadable.
+pub(super) fn failed_read(rows: &Path, message: &str) -> Option<(PathBuf, Range<u64>)> {
+    // RocksDB passes on only the text of an error number.
+    let is_named = |errno: &Errno| {
+        errno.to_string().split(" (").next().is_some_and(|text| message.contains(text))
+    };
+    let (operation, rest) = message.split_once(&format!("{}/", rows.display()))?;
+    let file = rows.join(rest.split(':').next()?);
+    let number = |label| operation.split_once(label)?.1.split([' ', ':']).next()?.parse().ok();
+    let bytes = match number("pread offset ").zip(number(" len ")) {
+        Some((offset, len)) => offset..u64::saturating_add(offset, len),
+        None if operation.contains("read") => 0..u64::MAX,
+        None => return None,
+    };
+    ERRORS.iter().any(is_named).then_some((file, bytes))
+}
+
+/// Repeats the failed read of an error message, at once and after a pause.
+pub(in crate::store) fn fails_again(rows: &Path, message: &str) -> bool {
+    let Some((file, bytes)) = failed_read(rows, message) else { return false };
+    [Duration::ZERO, RESTART_PAUSE].into_iter().all(|pause| {
+        sleep(pause);
+        // The scrub finds bad sectors beneath cached pages.
+        os_cache::evict(&file);
+        copy_blocks(&file, bytes.clone(), &mut io::sink()).is_ok_and(|gaps| !gaps.is_empty())
+    })
+}
+
+/// Makes the next start repeat the failed read of an error message.
+pub(super) fn note_read_error(rows: &Path, message: &str) -> Result<(), EngineError> {
+    replace(rows, NOTE, message.as_bytes())
+}
+
+/// Whether the read for which the node has restarted still fails. The note is then used up.
+pub(in crate::store) fn confirm_read_error(rows: &Path) -> Result<bool, EngineError> {
+    let Some(message) = read_small(&rows.join(NOTE))? else { return Ok(false) };
+    // A note that stays only causes one more read.
+    _ = fs::remove_file(rows.join(NOTE));
+    Ok(fails_again(rows, &String::from_utf8_lossy(&message)))
+}
+
+/// Replaces each file that has bad sectors: among the SSTables, or else among all other files.
+/// The replacement of an SSTable marks the store as damaged.
+///
+/// # Errors
+/// The disk fails as a whole, or has no space for a copy.
+pub(in crate::store) fn replace_unreadable(rows: &Path, tables: bool) -> Result<(), EngineError> {
+    // If the directory cannot be listed, opening the database reports that.
+    let mut files = list(rows).unwrap_or_default();
+    files.push(rows.with_file_name(identity::NAME));
+    files.retain(|file| is_table(file) == tables && file.is_file());
+    let found = find_gaps(&files).or_else(|_| {
+        sleep(DAMAGE_PAUSE);
+        find_gaps(&files)
+    })?;
+    if !found.is_empty() {
+        sleep(DAMAGE_PAUSE);
+    }
+    found.iter().try_for_each(|(file, gaps)| {
+        let copy = file.with_file_name("readable.new");
+        replace_file(rows, file, gaps, &copy).inspect_err(|_| _ = fs::remove_file(&copy))
+    })
+}
+
+/// The unreadable parts of a file.
+type Gaps = Vec<Range<u64>>;
+
+/// Returns the files that have gaps. One bad sector can cover a small file, but not two.
+fn find_gaps(files: &[PathBuf]) -> Result<Vec<(&Path, Gaps)>, EngineError> {
+    let mut found = Vec::new();
+    let mut lost_files = 0;
+    for file in files {
+        // Any other error is not damage. It is reported if the store needs that file.
+        let gaps = copy_blocks(file, 0..u64::MAX, &mut io::sink()).unwrap_or_default();
+        if gaps.is_empty() {
+            continue;
+        }
+        let lost_bytes: u64 = gaps.iter().map(|gap| gap.end - gap.start).sum();
+        lost_files += usize::from(file.metadata().is_ok_and(|it| it.len() == lost_bytes));
+        if lost_files > 1 {
+            let doing = format!("no part of several files can be read, such as {}", file.display());
+            return Err(EngineError::io(&Errno::IO.into(), &doing));
+        }
+        found.push((file.as_path(), gaps));
+    }
+    Ok(found)
+}
+
+/// Replaces `file` by `copy`, unless its `known` gaps have become readable.
+fn replace_file(rows: &Path, file: &Path, known: &Gaps, copy: &Path) -> Result<(), EngineError> {
+    let failed = |error| EngineError::io(&error, &format!("copy {}", file.display()));
+    let target = File::create(copy).map_err(failed)?;
+    target.sync_all().map_err(failed)?;
+    let gaps = copy_blocks(file, 0..u64::MAX, &mut BufWriter::new(&target)).map_err(failed)?;
+    if gaps.is_empty() {
+        return fs::remove_file(copy).map_err(failed);
+    }
+    if !gaps.iter().all(|gap| known.contains(gap)) {
+        return Err(failed(Errno::IO.into()));
+    }
+    target.sync_all().map_err(failed)?;
+    let originals = rows.join(ORIGINALS);
+    let original = originals.join(file.file_name().unwrap_or_default());
+    create_private(&originals).map_err(failed)?;
+    if !original.exists() {
+        fs::hard_link(file, &original).map_err(failed)?;
+    }
+    sync_directory(&originals)?;
+    if is_table(file) {
+        salvage::mark_damaged(rows, &format!("{} has bad sectors", file.display()))?;
+    }
+    tracing::error!(
+        file = %file.display(), bytes = ?gaps, kept = %original.display(),
+        "a file is damaged by bad sectors: continuing with a copy of its readable blocks"
+    );
+    fs::rename(copy, file).map_err(failed)?;
+    sync_directory(file.parent().unwrap_or(rows))
+}
+
+/// Copies a part of a file, with `0xFF` for its gaps. Zeros would pass for the WAL's padding. Each
+/// consecutive failure skips twice as much, so that a large gap costs few reads.
+fn copy_blocks(path: &Path, bytes: Range<u64>, target: &mut impl Write) -> io::Result<Gaps> {
+    let file = File::open(path)?;
+    let end = bytes.end.min(file.metadata()?.len());
+    let mut gaps = Gaps::new();
+    let mut block = Vec::new();
+    let mut offset = bytes.start - bytes.start % BLOCK_BYTES;
+    let mut skipped = BLOCK_BYTES;
+    while offset < end {
+        block.resize(usize::try_from(BLOCK_BYTES.min(end - offset)).expect("it is small"), 0);
+        match file.read_exact_at(&mut block, offset) {
+            Ok(()) => {
+                target.write_all(&block)?;
+                offset += BLOCK_BYTES;
+                skipped = BLOCK_BYTES;
+            }
+            Err(error) if Errno::from_io_error(&error).is_some_and(|it| ERRORS.contains(&it)) => {
+                let len = skipped.min(end - offset);
+                io::copy(&mut io::Read::take(io::repeat(u8::MAX), len), target)?;
+                gaps.push(offset..offset + len);
+                offset += len;
+                skipped *= 2;
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    target.flush().map(|()| gaps)
+}
