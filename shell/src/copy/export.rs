@@ -2,6 +2,8 @@
 //!
 //! Several token ranges are read concurrently but written in order, so a single token describes the
 //! progress. Each waiting range buffers only a few pages.
+//!
+//! The shell's node coordinates all reads, because another node may have another schema.
 
 mod filter;
 mod scan;
@@ -49,7 +51,7 @@ pub(super) async fn export(
     let token = statics.as_ref().map(|_| table.token());
     let appended = token.or_else(|| filter.as_ref().map(RowFilter::selectors));
     let more: Vec<&str> = context.into_iter().chain(appended.as_deref()).collect();
-    let select = session.prepare(&table.select_range(&columns, &more, Scope::Rows)).await?.routed();
+    let select = session.prepare(&table.select_range(&columns, &more, Scope::Rows)).await?;
     let source = Source { session, select, statics, options };
     let layout = Layout::new(options, columns);
     let mut dump = Dump::open(copy, table, layout)?;

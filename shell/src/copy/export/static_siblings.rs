@@ -53,7 +53,7 @@ impl StaticQuery {
         let token = table.token();
         let more: Vec<&str> = context.into_iter().chain(["sibling_count()", &token]).collect();
         let select = session.prepare(&table.select_range(&shared, &more, Scope::Statics)).await?;
-        Ok(Some(Self { select: select.routed(), roles, has_context: context.is_some() }))
+        Ok(Some(Self { select, roles, has_context: context.is_some() }))
     }
 
     /// Arranges a version like a row of the file.
