@@ -7,6 +7,7 @@
 //! lack one of its changes, and no reform that is unconfirmed at the addresses which it knows.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -15,13 +16,14 @@ use futures::future::join_all;
 use futures::stream::FuturesUnordered;
 use ring::register::{Lineage, RegisterValue};
 use ring::{HostId, StoreId};
-use schema::{ClusterMetadata, Snapshot};
+use schema::{ClusterMetadata, EpochState, KeyspaceEntry, Snapshot, Table};
 
 use super::MetadataCache;
 use super::acceptor::AcceptedGeneration;
 use crate::cluster::{Objection, RefusedMetadata};
 use crate::faults::Fault;
 use crate::peer::{Call, Class, PeerAnswer, PeerRequest, Target};
+use crate::store::commit::CommitError;
 
 /// The timeout of each request for a confirmation.
 const CONFIRM_WAIT: Duration = Duration::from_secs(1);
@@ -72,6 +74,28 @@ impl MetadataCache {
             at,
         });
         false
+    }
+
+    /// Takes a new store id, which raises the fence, if `next` expects rows that this store may have
+    /// deleted. A store that is not registered is behind its fence already.
+    pub(super) async fn fence_if_rows_are_gone(
+        &self,
+        known: &Snapshot,
+        next: &Snapshot,
+    ) -> Result<(), CommitError> {
+        let identity = self.commits.store_identity();
+        let is_registered =
+            known.member(identity.host).is_some_and(|it| it.store == identity.store);
+        if is_registered && undoes_removal(known, next, identity.host) {
+            let new = StoreId(self.random.next_u128());
+            tracing::warn!(
+                old = %identity.store, %new,
+                "the reformed metadata has tables or ring partitions whose rows this node has \
+                 deleted: it takes a new store id, and recovers them from the other replicas"
+            );
+            self.commits.renew(new).await?;
+        }
+        Ok(())
     }
 
     /// Whether `value` registers a twin in place of its original. Copies of most seeds can choose
@@ -133,6 +157,31 @@ impl MetadataCache {
     }
 }
 
+/// Whether `next` may lack a change that `known` has.
+pub(super) fn may_lack_changes(known: &Snapshot, next: &Snapshot) -> bool {
+    match next.value.changes.lineage(&known.value.changes) {
+        Lineage::Descends => false,
+        Lineage::Diverged => true,
+        Lineage::Unknown => known.value.version().generation != next.value.version().generation,
+    }
+}
+
+/// Whether `next` makes `me` a replica of rows that `known` has dropped, truncated or moved away.
+fn undoes_removal(known: &Snapshot, next: &Snapshot, me: HostId) -> bool {
+    let is_affected = |(name, entry): (&String, &KeyspaceEntry)| {
+        let state = |table: &Arc<Table>| known.epoch_state(table.id, table.epoch);
+        let has_table = |wanted| entry.tables.values().map(state).any(|it| it == wanted);
+        let has_ended = has_table(EpochState::Ended);
+        let before = known.keyspaces.get(name).filter(|_| has_table(EpochState::Current));
+        let mut own =
+            next.ring.partitions().iter().filter(|it| entry.placement.old(*it).contains(&me));
+        own.any(|partition| {
+            has_ended || before.is_some_and(|it| !it.placement.replicas(partition).contains(&me))
+        })
+    };
+    may_lack_changes(known, next) && next.keyspaces.iter().any(is_affected)
+}
+
 /// Compares a newer value with the known one, for the node `me` with `store`. A confirmation
 /// overrules [`Objection::Unconfirmed`].
 fn objection(
@@ -163,4 +212,38 @@ fn has_table_clash(known: &Snapshot, newer: &ClusterMetadata) -> bool {
         let own = known.table_by_id(table.id);
         own.is_some_and(|own| own.keyspace != table.keyspace || own.name != table.name)
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use ring::Strategy;
+    use ring::register::ChangeId;
+    use schema::MetadataChange;
+    use schema::testing::{after, create_table, drop_table, formed, host, keyspace};
+
+    use super::*;
+
+    #[test]
+    fn only_a_value_that_undoes_a_removal_of_rows_needs_the_fence() {
+        let with_table = |replication_factor| {
+            let keyspace = keyspace("app", Strategy::Simple { replication_factor });
+            let create = MetadataChange::CreateKeyspace { keyspace, if_not_exists: false };
+            Snapshot::new(after(formed(), &[create, create_table(false)])).unwrap()
+        };
+        let changed = |base: &Snapshot, change: MetadataChange| {
+            Snapshot::new(change.apply(&base.value, ChangeId(901)).unwrap()).unwrap()
+        };
+        let old = with_table(3);
+        let truncate = MetadataChange::Truncate { keyspace: "app".into(), name: "t".into() };
+        let weigh = || MetadataChange::SetWeight { host: host(2), weight: 2 };
+        for (known, needs_fence) in [
+            (changed(&old, truncate), true),
+            (changed(&old, drop_table(false)), true),
+            (changed(&with_table(1), weigh()), true),
+            (changed(&old, weigh()), false),
+        ] {
+            assert_eq!(undoes_removal(&known, &old, host(1)), needs_fence);
+            assert!(!undoes_removal(&old, &known, host(1)), "a successor undoes nothing");
+        }
+    }
 }

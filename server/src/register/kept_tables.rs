@@ -12,10 +12,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use ring::register::{Lineage, RegisterValue};
 use schema::{EpochState, Snapshot, TableEpoch, TableId};
 use serde::{Deserialize, Serialize};
 
+use super::adoption::may_lack_changes;
 use crate::peer::{decode, encode};
 use crate::store::engine::{Batch, Durability, Engine, EngineError, Family};
 
@@ -63,9 +63,7 @@ impl KeptTables {
 
     /// Prepares the store for the replacement of `known` with `next`.
     pub(super) fn follow(&self, known: &Snapshot, next: &Snapshot) -> Result<(), EngineError> {
-        let is_reformed = known.value.version().generation != next.value.version().generation;
-        let lineage = next.value.changes.lineage(&known.value.changes);
-        if lineage == Lineage::Descends || (lineage == Lineage::Unknown && !is_reformed) {
+        if !may_lack_changes(known, next) {
             // A TRUNCATE can reach the table epoch of a lost TRUNCATE. The table must be empty then.
             return self.delete(|table| !table.is_in(known) && table.is_in(next));
         }

@@ -24,7 +24,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::delta::{Deltas, MetadataRequest};
 use super::kept_tables::KeptTables;
-use crate::clock::Clock;
+use crate::clock::{Clock, Random};
 use crate::cluster::Cluster;
 use crate::faults::Faults;
 use crate::peer::{Peers, Pool, Target};
@@ -74,6 +74,7 @@ pub struct MetadataCache {
     pub(super) peers: Peers,
     pub(super) commits: CommitHandle,
     pub(super) faults: Faults,
+    pub(super) random: Random,
     deltas: Deltas,
     /// Set by [`Self::load`].
     kept: OnceLock<KeptTables>,
@@ -94,12 +95,14 @@ impl MetadataCache {
         commits: CommitHandle,
         pool: Arc<Pool>,
         clock: Arc<dyn Clock>,
+        random: Random,
     ) -> Self {
         let deltas = Deltas::new(Arc::clone(&cluster), Arc::clone(&pool));
         Self {
             peers: Peers { cluster, pool, clock },
             commits,
             faults: Faults::NONE,
+            random,
             deltas,
             kept: OnceLock::new(),
             fetch_timeouts: AtomicU32::default(),
@@ -177,6 +180,7 @@ impl MetadataCache {
             }
         };
         if let Some((kept, known)) = self.kept.get().zip(known) {
+            self.fence_if_rows_are_gone(&known, &snapshot).await?;
             kept.follow(&known, &snapshot).map_err(|source| CommitError::Failed { source })?;
             snapshot.kept = kept.table_epochs();
         }

@@ -179,6 +179,7 @@ fn born(unborn: PendingNode, value: &ClusterMetadata) -> Node {
         commits.clone(),
         Arc::clone(&pool),
         Arc::clone(&clock),
+        Random::seeded(1),
     ));
     let fence = Arc::new(Fence::load(engine.as_ref(), commits.clone()).unwrap());
     let replica = Replica::new(Arc::clone(&engine), commits.clone(), StandInQuota::up_to(1 << 20));
