@@ -174,7 +174,7 @@ impl Membership {
                 Err(refusal) => return refusal,
             };
             if !has_joined && let Some(reason) = self.was_member() {
-                self.enter(phase, has_joined);
+                self.enter(phase);
                 // If the departure is news, `moves` tells a leave from a removal and stops the node.
                 tokio::time::sleep(CALM_PAUSE).await;
                 return DirectoryRefused(reason);
@@ -205,8 +205,9 @@ impl Membership {
                 is_weighed = is_weighed || self.ask_for_weight().await;
                 is_accepted = is_accepted || self.forget_lone_writes().await;
             }
-            let is_calm = phase == Phase::Member || phase.obstacle().is_some();
-            self.enter(phase, has_joined);
+            let is_calm =
+                matches!(phase, Phase::Member | Phase::Former) || phase.obstacle().is_some();
+            self.enter(phase);
             if self.should_look(looked_at) {
                 self.ping_seeds().await;
                 looked_at = Some(self.clock.now());
@@ -250,13 +251,11 @@ impl Membership {
         self.clock.now().saturating_duration_since(looked_at) >= pause
     }
 
-    fn enter(&self, phase: Phase, has_joined: bool) {
+    fn enter(&self, phase: Phase) {
         if **self.phase.load() == phase {
             return;
         }
-        if has_joined && self.was_member().is_some() {
-            // The node has just left or been removed. `moves` logs which, and stops the node.
-        } else if let Some(obstacle) = phase.obstacle() {
+        if let Some(obstacle) = phase.obstacle() {
             tracing::warn!("not a member of the cluster yet: {obstacle}");
         } else if let Some(waits_for) = phase.waits_for() {
             tracing::info!("{waits_for}");
@@ -290,9 +289,9 @@ impl Membership {
         if !self.witness.check_old_copy(&snapshot).await {
             return Ok(self.unconfirmed_phase());
         }
-        if let Some(obstacle) = self.was_member() {
+        if self.was_member().is_some() {
             // Purging ignores a former member, so its rows may be stale and must not be served.
-            return Ok(Phase::Registering { obstacle: Some(obstacle) });
+            return Ok(Phase::Former);
         }
         self.fence.note_asked();
         let refusal = if self.is_only_member() { self.foreign_seed() } else { self.wrong_name() };

@@ -34,6 +34,8 @@ pub enum Phase {
     },
     /// Registered and confirmed.
     Member,
+    /// No longer a member, and about to exit. The peers do not report that as a problem.
+    Former,
 }
 
 impl Phase {
@@ -70,6 +72,7 @@ impl Phase {
                 Some(format!("waiting to hear from {silent} {members}"))
             }
             Self::Member => None,
+            Self::Former => Some("this node is no longer a member of the cluster".to_owned()),
         }
     }
 
@@ -77,7 +80,7 @@ impl Phase {
     pub(crate) fn obstacle(&self) -> Option<&str> {
         match self {
             Self::Forming { obstacle } | Self::Registering { obstacle } => obstacle.as_deref(),
-            Self::Seeds { .. } | Self::Confirming | Self::Listening { .. } | Self::Member => None,
+            _ => None,
         }
     }
 }
