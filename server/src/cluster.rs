@@ -32,7 +32,7 @@ pub use self::features::{Feature, Features};
 use self::history::History;
 pub use self::history::{EVENTS_MAX, Event, EventKind, NodeHistory};
 use self::outsiders::Outsiders;
-pub use self::outsiders::{Objection, RefusedMetadata};
+pub use self::outsiders::{Objection, RefusedMetadata, SEEDS_PAGE};
 pub use self::phase::Phase;
 pub use self::refusals::{RefusalKind, Refusals};
 pub use self::shared_time::SharedTime;

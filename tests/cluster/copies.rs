@@ -4,9 +4,10 @@ use std::fs;
 
 use anyhow::{Context as _, Result, ensure};
 use harness::cluster::{Builder, READY_LIMIT, settle};
-use harness::{Cluster, Consistency, Node, admin, log};
+use harness::commands::command_on;
+use harness::{Advice, Cluster, Consistency, Node, admin, log, place};
 
-use crate::rollbacks::declare;
+use crate::rollbacks::{declare, wait_reason};
 
 /// The address at which a copy starts.
 const SPARE: usize = 3;
@@ -112,12 +113,18 @@ fn a_rehearsed_reform_does_not_reach_the_cluster() -> Result<()> {
     cluster.finish()
 }
 
+/// Follows "A node refuses the reform". Node 1 is lost, and node 2 has missed two schema changes.
 #[test]
-fn a_reform_of_old_metadata_needs_consent_and_deletes_no_table() -> Result<()> {
+fn a_reform_of_old_metadata_needs_consent_and_loses_no_row() -> Result<()> {
+    let page = fs::read_to_string(place::repository().join("docs/how-to/restore-seed-vote.md"))?;
     let mut cluster = start("copy-adopt")?;
+    let refuser = cluster.addresses()[0];
     cluster.node(2).stop()?;
-    cluster.define(&["CREATE TABLE app.lost (k int PRIMARY KEY)"])?;
+    cluster.define(&["CREATE TABLE app.lost (k int PRIMARY KEY)", "DROP TABLE app.old"])?;
     cluster.node(0).client()?.run("INSERT INTO app.lost (k) VALUES (1)")?;
+    let removals =
+        |node: &Node| node.log().map(|log| log.matches("removed data of dropped").count());
+    settle("the rows to go", || (removals(cluster.node(0))? == 1).then_some(()).context("none"))?;
     cluster.kill_all()?;
     cluster.node(2).start()?;
     reform(&cluster, 2)?;
@@ -125,22 +132,55 @@ fn a_reform_of_old_metadata_needs_consent_and_deletes_no_table() -> Result<()> {
     cluster.define(&["CREATE TABLE app.other (k int PRIMARY KEY)"])?;
 
     cluster.node(0).start()?;
-    let problems = wait_problem(&cluster, "lacks schema or membership changes")?;
+    wait_problem(&cluster, "lacks schema or membership changes")?;
     settle("the other generation to count as down", || {
-        let states = admin::states(cluster.addresses()[0])?;
+        let states = admin::states(refuser)?;
         ensure!(states.values().filter(|state| *state == "up").count() == 1);
         Ok(())
     })?;
-    let (_, id) = problems.split_once("seed adopt --force ").context("no command")?;
+    cluster.wait_ready()?;
+    let csv = cluster.node(0).data_dir().with_extension("csv");
+    let export = format!("CONSISTENCY ONE; COPY app.lost TO '{}'", csv.display());
+    cluster.command(0, &["shell", "-e", &export])?;
+    assert_eq!(fs::read_to_string(&csv)?.trim(), "1");
+    let archive = csv.with_extension("tar");
+    let mut backup = command_on(refuser, &["backup", "-", "--accept-missing"])?;
+    ensure!(backup.stdout(fs::File::create(&archive)?).status()?.success());
     ensure!(cluster.command(0, &["seed", "adopt", "--force", "0"]).is_err());
-    cluster.command(0, &["seed", "adopt", "--force", &id[..32]])?;
+    cluster.advice(0, "seed adopt")?.follow()?;
+    ensure!(admin::api(refuser, "status")?["fenced"] == true, "the node serves an empty table");
     cluster.node(0).stop()?;
-    restart(&mut cluster, &[0])?;
-    assert_eq!(count(cluster.node(0), "other")?, 0, "a new table shows the lost table's row");
+    [0, SPARE].into_iter().try_for_each(|node| cluster.node(node).start())?;
+    cluster.node(SPARE).wait_ready(READY_LIMIT)?;
+    let reason = wait_reason(cluster.node(0), "--accept-loss")?;
+    Advice::find(&reason, "remove")?.on(refuser).follow()?;
+    cluster.wait_ready()?;
+    cluster.wait_settled(3)?;
+    let restore = Advice::find(&page, "restore")?.fill("FILE", archive.display());
+    restore.fill("KEYSPACE.TABLE", "app.lost").on(refuser).follow()?;
+
     wait_problem(&cluster, "(app.lost)")?;
-    ensure!(!cluster.node(0).log()?.contains("removed data of dropped"));
-    cluster.command(0, &["seed", "discard", "--force"])?;
+    assert_eq!(removals(cluster.node(0))?, 1);
+    cluster.advice(0, "seed discard")?.follow()?;
     ensure!(!cluster.problems()?.contains("app.lost"));
+    cluster.expect_rows("SELECT k FROM app.old", [1])?;
+    cluster.expect_rows("SELECT k FROM app.lost", [1])?;
+    assert_eq!(count(cluster.node(0), "other")?, 0, "a new table shows the lost table's row");
+    cluster.finish()
+}
+
+#[test]
+fn a_moved_node_advises_no_reform_while_its_seed_is_only_down() -> Result<()> {
+    let mut cluster = builder("copy-waits").seeds(1).start_first(SPARE)?;
+    cluster.define_app(3, &[])?;
+    fill(&cluster, "old")?;
+    [0, 2].into_iter().try_for_each(|node| cluster.node(node).stop())?;
+    cluster.nodes()[2].copy_to(&cluster.nodes()[SPARE].data_dir())?;
+    cluster.node(SPARE).start()?;
+    let reason = wait_reason(cluster.node(SPARE), "most seeds must vote")?;
+    ensure!(reason.contains("restore-seed-vote.md") && !reason.contains("reform"), reason);
+    restart(&mut cluster, &[0])?;
+    cluster.expect_rows("SELECT k FROM app.old", [1])?;
     cluster.finish()
 }
 
@@ -163,16 +203,11 @@ fn a_copy_from_before_the_cluster_grew_removes_no_member() -> Result<()> {
     expect_exit(cluster.node(0), "before the cluster grew")?;
     assert_eq!(count(cluster.node(1), "new")?, 1);
     let survivor = cluster.addresses()[1];
-    settle("the advice", || {
-        ensure!(admin::api(survivor, "status")?["problems"].to_string().contains("seed reform"));
-        Ok(())
-    })?;
-
-    reform(&cluster, 1)?;
+    cluster.advice(1, "seed reform")?.follow()?;
     fs::remove_dir_all(cluster.node(0).data_dir().join("rows"))?;
     cluster.node(0).replace_seed(0, &format!("{survivor}:7000"));
     restart(&mut cluster, &[0])?;
-    assert_eq!(count(cluster.node(0), "new")?, 1);
+    cluster.expect_rows("SELECT k FROM app.new", [1])?;
     fill(&cluster, "later")?;
     cluster.finish()
 }

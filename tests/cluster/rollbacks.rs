@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 use harness::changes::Consumer;
 use harness::cluster::{Builder, READY_LIMIT, settle};
 use harness::commands::{starling, succeed};
-use harness::{Cluster, Consistency, Node, admin, log};
+use harness::{Advice, Cluster, Consistency, Node, admin, log};
 
 const TABLE: &str = "CREATE TABLE app.t (k int PRIMARY KEY) WITH conflict = 'lww'";
 const GC_AGE: Duration = Duration::from_secs(10);
@@ -223,6 +223,15 @@ fn a_change_position_survives_a_marked_copy_that_is_refused_first() -> Result<()
     cluster.finish()
 }
 
+/// Waits until a node is unready for a reason that contains `text`, and returns that reason.
+pub(crate) fn wait_reason(node: &Node, text: &str) -> Result<String> {
+    settle(text, || {
+        let (_, reason) = admin::readiness(node.address())?;
+        ensure!(reason.contains(text), reason);
+        Ok(reason)
+    })
+}
+
 #[test]
 fn a_whole_cluster_starts_from_copies_of_different_times() -> Result<()> {
     let builder = builder("rollback-all").listed(&["reform", "no majority"]);
@@ -246,12 +255,12 @@ fn a_whole_cluster_starts_from_copies_of_different_times() -> Result<()> {
         declare(node, &[])?;
     }
     cluster.start_all()?;
-    let stores: Vec<_> = settle("the new store ids", || {
-        cluster.addresses().into_iter().map(|node| Ok(admin::status(node)?.store)).collect()
-    })?;
-    cluster.command(0, &["seed", "reform", "--force", &stores[0]])?;
+    let reason = wait_reason(cluster.node(2), "has lost its vote")?;
+    Advice::find(&reason, "seed reform")?.on(cluster.addresses()[2]).follow()?;
     cluster.wait_ready()?;
-    cluster.command(0, &["seed", "reform", "--force", &stores[0], &stores[1], &stores[2]])?;
+    cluster.wait_alive()?;
+    cluster.advice(2, "seed set")?.follow()?;
+    assert_eq!(admin::status(cluster.addresses()[2])?.acceptors.len(), 3);
     for node in cluster.nodes() {
         assert_eq!(keys(node, Consistency::One)?, ["0", "1", "2"]);
     }

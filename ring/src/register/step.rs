@@ -104,7 +104,7 @@ pub enum ProposeError {
     AlreadyReformed { generation: Generation },
     /// A majority of the acceptors hold only values older than a chosen one, so their disks were
     /// rolled back undetected. Only a forced reform from the cached value recovers from this.
-    #[error("most seeds have lost cluster metadata: run `starling seed reform`")]
+    #[error("most seeds have lost cluster metadata: see docs/how-to/restore-seed-vote.md")]
     StateLost,
 }
 

@@ -13,7 +13,7 @@ use tokio::time::timeout;
 use super::outage::has_majority;
 use super::status::AdminState;
 use super::views::Views;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, SEEDS_PAGE};
 use crate::coord::ClusterView;
 use crate::membership::reports::Downtime;
 use crate::replica::Fence;
@@ -83,10 +83,7 @@ pub(super) fn describe(cluster: &Cluster, snapshot: &Snapshot) -> Vec<String> {
     sentences.extend(members.filter_map(|member| departure_wait(snapshot, &alive, member)));
     let view = ClusterView { snapshot, alive: &alive, me: cluster.me() };
     if !sentences.is_empty() && !has_majority(view) {
-        sentences.push(
-            "the moves wait for a majority of the seeds: start them, or run `starling seed reform`"
-                .to_owned(),
-        );
+        sentences.push(format!("the moves wait for most seeds: start them, or see {SEEDS_PAGE}"));
     }
     sentences
 }

@@ -180,7 +180,8 @@ impl AdminState {
         let remarks =
             self.remarks(snapshot).into_iter().chain(settings).chain(small_racks(snapshot));
         let metadata = self.proposals.stall().into_iter().chain(oversized_schema(snapshot));
-        let metadata = metadata.chain(self.cluster.outsider_problems(self.clock.now()));
+        let store = self.commits.store_identity().store;
+        let metadata = metadata.chain(self.cluster.outsider_problems(store, self.clock.now()));
         let metadata = metadata.chain(self.proposals.metadata_cache().kept_problem());
         let behind =
             self.anti_entropy.problems(snapshot).into_iter().chain(self.reclaimer.problem());

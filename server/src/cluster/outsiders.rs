@@ -17,6 +17,9 @@ use tokio::time::Instant;
 
 use super::{Cluster, TRACKED_MAX};
 
+/// The page of the manual about unreachable and lost seeds.
+pub const SEEDS_PAGE: &str = "docs/how-to/restore-seed-vote.md";
+
 /// How long a twin stays barred after its last request. While it keeps running, it therefore cannot
 /// take the place of an original that restarts.
 const BARRED_FOR: Duration = Duration::from_secs(30);
@@ -167,7 +170,8 @@ impl Cluster {
     }
 
     /// Describes the twins and the refused metadata, with the commands that resolve them.
-    pub fn outsider_problems(&self, now: Instant) -> Vec<String> {
+    /// `store` is this node's.
+    pub fn outsider_problems(&self, store: StoreId, now: Instant) -> Vec<String> {
         let probes = self.outsiders.probes.lock();
         let twins = probes.iter().filter(|(_, probe)| probe.is_twin && now < probe.expires);
         let twins = twins.filter_map(|((host, address), _)| {
@@ -182,24 +186,32 @@ impl Cluster {
                 "{peer} has changes that the last reform lacks, and stays apart: see its status"
             )
         });
-        twins.chain(self.refused_problem(now)).chain(refused_by).collect()
+        twins.chain(self.refused_problem(store, now)).chain(refused_by).collect()
     }
 
-    fn refused_problem(&self, now: Instant) -> Option<String> {
+    fn refused_problem(&self, store: StoreId, now: Instant) -> Option<String> {
         let refused = self.refused_metadata()?;
         let can_change = self.has_live_majority();
         if can_change && now >= refused.at + REPORTED_FOR {
             return None;
         }
         let RefusedMetadata { from, objection, .. } = &*refused;
-        let reform = if can_change { "" } else { ", and run `starling seed reform` here" };
+        // If a seed runs from an old copy, its vote is gone. Other seeds may only be unreachable.
+        let known = &self.snapshot()?.value;
+        let mut voters = known.members.iter().filter(|it| known.acceptors.now().contains(it.store));
+        let reform = if !can_change && voters.any(|voter| voter.internode == *from) {
+            format!(", and if most seeds are lost, run `starling seed reform --force {store}` here")
+        } else {
+            String::new()
+        };
         let adopt = match objection {
             Objection::TableClash => "restart this node without its subdirectory `rows`".to_owned(),
             _ => format!("run `starling seed adopt --force {}` here", refused.id()),
         };
         Some(format!(
             "this node refuses the cluster metadata of {from}, because {objection}. If that node \
-             runs from an old copy, stop it{reform}. If its metadata is right, {adopt}"
+             runs from an old copy, stop it{reform}. If its metadata is right, back up the tables \
+             that it lacks (see {SEEDS_PAGE}), and {adopt}"
         ))
     }
 }

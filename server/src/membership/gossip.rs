@@ -421,6 +421,8 @@ impl Watcher {
 
     fn note_obstacle(&self, address: SocketAddr, obstacle: &str) {
         let (refusals, kind) = (self.cluster.refusals(), RefusalKind::CannotRegister);
+        // `starling status` would direct a command in backticks at this node instead of that one.
+        let obstacle = &obstacle.replace('`', "'");
         if obstacle.is_empty() {
             refusals.clear(address, kind);
         } else if let Some(news) = refusals.note(address, kind, obstacle, self.clock.now()) {

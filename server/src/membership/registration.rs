@@ -9,7 +9,7 @@ use ring::register::RegisterValue;
 use schema::{Member, MetadataChange, Snapshot};
 
 use super::{DirectoryRefused, EAGER_PAUSE, LISTEN_MAX, Membership, PROPOSE_WAIT};
-use crate::cluster::{Feature, Objection, Phase};
+use crate::cluster::{Feature, Objection, Phase, SEEDS_PAGE};
 use crate::faults::Fault;
 use crate::register::ProposeFailure;
 
@@ -58,7 +58,7 @@ impl Membership {
         match outcome {
             _ if is_registered => Phase::Member,
             Ok(_) => AGAIN,
-            Err(failure) => blocked(&failure),
+            Err(failure) => blocked(&failure, snapshot, &member),
         }
     }
 
@@ -87,7 +87,7 @@ impl Membership {
         let Some(peer) = peer.filter(|_| is_alone) else { return Ok(()) };
         let reason = format!(
             "this data directory is a copy from before the cluster grew, and {peer} has newer \
-             metadata. Run `starling seed reform` there if its status says so. Then move the \
+             metadata. Reform the seeds there if its status says so. Then move the \
              subdirectory `rows` away, and start this node with that node as its seed. To go on \
              from the copy instead, stop all other nodes and run `starling rolled-back DIR`"
         );
@@ -104,16 +104,27 @@ impl Membership {
         }
         let deadline = self.clock.now() + PROPOSE_WAIT;
         let outcome = self.proposals.reform_alone(snapshot.value.clone(), deadline).await;
-        outcome.map_or_else(|failure| blocked(&failure), |_| AGAIN)
+        outcome.map_or_else(|failure| blocked(&failure, snapshot, &self.member()), |_| AGAIN)
     }
 }
 
 /// Returns the phase after a failed proposal. Gossip shortens the obstacle, so the advice is first.
-fn blocked(failure: &ProposeFailure) -> Phase {
+///
+/// A reform can lose changes, so only a seed that knows that its own vote is gone advises one.
+fn blocked(failure: &ProposeFailure, snapshot: &Snapshot, member: &Member) -> Phase {
+    let old_store =
+        snapshot.member(member.host).map(|it| it.store).filter(|it| *it != member.store);
+    let has_lost_vote = old_store.is_some_and(|it| snapshot.value.acceptors.now().contains(it));
     let obstacle = match failure {
+        ProposeFailure::NoAgreement { why, .. } if has_lost_vote => format!(
+            "this seed has lost its vote. Start the other seeds. If most have lost theirs, and \
+             this node has the highest epoch, run `starling seed reform --force {}` on it (see \
+             {SEEDS_PAGE}): {why}",
+            member.store
+        ),
         ProposeFailure::NoAgreement { why, .. } => format!(
-            "most seeds must vote; if they have lost their data or were rolled back, run \
-             `starling seed reform`: {why}"
+            "most seeds must vote: check that they run, and that cluster.seeds has their current \
+             addresses (see {SEEDS_PAGE}): {why}"
         ),
         other => other.to_string(),
     };

@@ -44,13 +44,13 @@ fn an_emptied_seed_takes_no_part_until_it_is_replaced() -> Result<()> {
     cluster.node(2).start()?;
     cluster.wait_ready()?;
 
-    cluster.command(1, &["seed", "replace", &old, &blank.store])?;
+    cluster.advice(1, "seed replace")?.follow()?;
     cluster.node(2).kill()?;
     cluster.define(&["CREATE TABLE app.u (k int PRIMARY KEY)"])?;
     cluster.node(2).start()?;
     cluster.wait_ready()?;
-    cluster.wait_schema()?;
-    assert_served(&mut cluster)?;
+    cluster.wait_settled(3)?;
+    cluster.expect_rows("SELECT v FROM app.t", ["kept"])?;
     for node in cluster.addresses() {
         let status = status(node)?;
         assert_eq!(status.cluster, before.cluster);
@@ -90,7 +90,7 @@ fn after_a_forced_reform_one_seed_decides_and_returning_seeds_follow() -> Result
         assert_eq!(after.acceptors, std::slice::from_ref(&before.store));
     }
     let problems = cluster.problems()?;
-    ensure!(problems.contains("only 1 of 3 seeds") && problems.contains("seed set"), "{problems}");
+    ensure!(problems.contains("only 1 of 3 seeds"), "{problems}");
     cluster.finish()
 }
 
