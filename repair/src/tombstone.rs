@@ -143,6 +143,50 @@ pub fn was_purged(recalls: &[Recall], others: usize) -> bool {
     recalls.len() == others && recalls.contains(&Recall::Purged) && !recalls.contains(&Recall::Held)
 }
 
+/// What a node with old rows knows about another replica.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ReplicaHealth {
+    /// It has responded, and is not behind its fence.
+    Intact,
+    /// It is behind its fence, or has been declared lost.
+    GoneBack,
+    /// It has not responded.
+    Unknown,
+}
+
+/// What happens to the rows of a ring partition that may predate a purge.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum OldRowsVerdict {
+    /// The other replicas have every acknowledged write.
+    Drop,
+    /// The replicas that have not responded decide.
+    Wait,
+    /// The rows may be the last copies. Deleted rows may return.
+    Keep,
+    /// No other replica exists, so none has purged a row.
+    Unreplicated,
+}
+
+impl OldRowsVerdict {
+    /// Judges a ring partition with `replicas` replicas, of which `others` are not this node.
+    ///
+    /// Half of the replicas would overlap every `QUORUM`. The rule asks for a majority, because
+    /// one half may be a data center that has missed the other's `LOCAL_QUORUM` writes.
+    pub fn of(replicas: usize, others: &[ReplicaHealth]) -> Self {
+        let needed = (replicas / 2 + 1).min(others.len());
+        let count = |health| others.iter().filter(|it| **it == health).count();
+        if others.is_empty() {
+            Self::Unreplicated
+        } else if count(ReplicaHealth::Intact) >= needed {
+            Self::Drop
+        } else if others.len() - count(ReplicaHealth::GoneBack) >= needed {
+            Self::Wait
+        } else {
+            Self::Keep
+        }
+    }
+}
+
 /// The first confirmation of some null cells of a live row, or of some range tombstones.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CellConfirmation {
@@ -191,6 +235,28 @@ mod tests {
             assert_eq!(Recall::read(recall.byte()), recall);
         }
         assert_eq!(Recall::read(0), Held);
+    }
+
+    #[test]
+    fn old_rows_are_dropped_only_for_an_intact_majority() {
+        use OldRowsVerdict::{Drop, Keep, Unreplicated, Wait};
+        use ReplicaHealth::{GoneBack, Intact, Unknown};
+        for (replicas, others, verdict) in [
+            (1, &[][..], Unreplicated),
+            (1, &[Intact], Drop),
+            (2, &[Intact], Drop),
+            (2, &[Unknown], Wait),
+            (2, &[GoneBack], Keep),
+            (2, &[Intact, Unknown], Wait),
+            (3, &[Intact, Intact], Drop),
+            (3, &[Intact, Unknown], Wait),
+            (3, &[GoneBack, Unknown], Keep),
+            (5, &[Intact, Intact, Intact, GoneBack], Drop),
+            (5, &[Intact, Intact, Unknown, GoneBack], Wait),
+            (6, &[Intact, Intact, Intact, GoneBack, GoneBack], Keep),
+        ] {
+            assert_eq!(OldRowsVerdict::of(replicas, others), verdict, "{replicas} {others:?}");
+        }
     }
 
     #[test]

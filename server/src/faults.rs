@@ -70,6 +70,8 @@ planted_bugs! {
     CheckOnlyAtStart = "check_only_at_start",
     /// A copy that has a new store id is never refused for its age, so purged rows return.
     RenewalSkipsAge = "renewal_skips_age",
+    /// A copy drops its old rows although the other replicas have gone back too.
+    DropLastCopies = "drop_last_copies",
     /// A merge keeps only one of two siblings with equal content.
     CollapseEqual = "collapse_equal",
     /// A hint for a replica that is down counts as that replica's acknowledgement.

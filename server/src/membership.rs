@@ -302,7 +302,10 @@ impl Membership {
             self.stamp_alone();
             return Ok(self.unconfirmed_phase());
         }
-        Ok(self.register(&snapshot).await)
+        Ok(match self.register(&snapshot).await {
+            Phase::Member => Box::pin(self.witness.drop_old_rows(&self.peers)).await,
+            phase => phase,
+        })
     }
 
     /// A node at another address may be a copy, so it serves no client before it is registered.
@@ -323,7 +326,7 @@ impl Membership {
     fn open_cluster(&self) -> Option<String> {
         let is_open = self.cluster.snapshot()?.value.access.stage == Stage::Open;
         let advice = "the cluster is not secured yet: pass --insecure with the secret until you \
-                      have run `starling secure`";
+                      have run `starling secure nodes`";
         (self.terms.is_secured && is_open).then(|| advice.to_owned())
     }
 

@@ -18,7 +18,7 @@ pub(crate) struct RolledBackArgs {
     /// Let the node start even if the copy may predate a purge. Deleted rows can return.
     #[arg(long)]
     keep_old_rows: bool,
-    /// Delete this node's rows of the tables that it has refused as too old, at its next start.
+    /// Delete this node's rows of the tables that it has refused, where most replicas are intact.
     #[arg(long, conflicts_with = "keep_old_rows")]
     drop_old_rows: bool,
 }
@@ -64,7 +64,10 @@ fn declare(
     if *keep_old_rows {
         println!("It keeps its rows at any age, so rows that were deleted since can return.");
     } else if *drop_old_rows {
-        println!("It deletes its rows of the tables that its last start has refused, if any.");
+        println!(
+            "It deletes its rows of the tables that its last start has refused, if any, once most \
+             of their replicas are up and intact. Check `starling status` after the start."
+        );
     }
     Ok(())
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use harness::changes::Consumer;
 use harness::cluster::{Builder, READY_LIMIT, settle};
-use harness::commands::{starling, succeed};
+use harness::commands::{run_on, starling, succeed};
 use harness::{Advice, Cluster, Consistency, Node, admin, log};
 
 const TABLE: &str = "CREATE TABLE app.t (k int PRIMARY KEY) WITH conflict = 'lww'";
@@ -38,6 +38,21 @@ fn expect_refusal(node: &mut Node) -> Result<()> {
     assert_eq!(node.wait_end(READY_LIMIT)?.code(), Some(1));
     ensure!(log::tail(&node.log()?, 5).contains("--keep-old-rows"), "the log names no way out");
     Ok(())
+}
+
+/// Starts a copy, and runs the command with which it exits.
+fn follow_refusal(node: &mut Node) -> Result<()> {
+    expect_refusal(node)?;
+    let advice = Advice::find(&node.log()?, "rolled-back")?;
+    advice.fill("DIR", node.data_dir().display()).follow().map(drop)
+}
+
+fn wait_for_status(node: &Node, text: &str) -> Result<()> {
+    settle(text, || {
+        let status = run_on(node.address(), &["status"])?.stdout;
+        ensure!(status.contains(text), "{status}");
+        Ok(())
+    })
 }
 
 #[test]
@@ -131,7 +146,79 @@ fn a_copy_from_before_a_purge_is_refused_until_the_operator_decides() -> Result<
 
     declare(cluster.node(1), &["--keep-old-rows"])?;
     start(&mut cluster)?;
-    assert_eq!(keys(cluster.node(0), Consistency::All)?, ["1", "2"]);
+    cluster.expect_rows("SELECT k FROM app.t", [1, 2])?;
+    cluster.finish()
+}
+
+#[test]
+fn old_rows_are_dropped_only_while_most_replicas_are_intact() -> Result<()> {
+    const KEPT: &str = "deleted rows may return in";
+    let builder = builder("rollback-majority").seeds(1).with_test_clock();
+    let builder = builder.set(&format!("gc.age={GC_AGE:?}")).listed(&[log::LOST_WRITES, KEPT]);
+    let mut cluster = builder.start_app(&[TABLE])?;
+    let mut client = cluster.node(0).client()?;
+    for (keyspace, factor) in [("one", 1), ("two", 2)] {
+        let replication = format!("{{'class': 'SimpleStrategy', 'replication_factor': {factor}}}");
+        let create = format!("CREATE KEYSPACE {keyspace} WITH replication = {replication}");
+        cluster.define(&[&create, &TABLE.replace("app", keyspace)])?;
+    }
+    for keyspace in ["app", "one", "two"] {
+        let insert = |key| format!("INSERT INTO {keyspace}.t (k) VALUES ({key})");
+        (0..40).try_for_each(|key| client.run_at(&insert(key), Consistency::All))?;
+    }
+    for node in [1, 2] {
+        cluster.node(node).stop()?;
+        cluster.node(node).back_up()?;
+    }
+    start(&mut cluster)?;
+    client.run_at("DELETE FROM app.t WHERE k = 0", Consistency::All)?;
+    cluster.skip_gc_ages(GC_AGE)?;
+    settle("the purge", || {
+        ensure!(cluster.total("starling_purged_rows_total")? >= 3);
+        Ok(())
+    })?;
+
+    // The copy waits for a replica that is down, also after a restart.
+    cluster.node(1).stop()?;
+    let waits = format!("do not respond: {}", cluster.addresses()[1]);
+    let node = cluster.node(2);
+    node.kill()?;
+    node.go_back()?;
+    node.back_up()?;
+    follow_refusal(node)?;
+    ensure!(node.log()?.contains("in: app.t, two.t. "), "a table with one replica is refused");
+    node.start()?;
+    wait_for_status(node, &waits)?;
+    node.kill()?;
+    node.start()?;
+    wait_for_status(node, &waits)?;
+    let written = client.run_at("INSERT INTO app.t (k) VALUES (1)", Consistency::Quorum);
+    ensure!(written.is_err(), "the copy has acknowledged a row that it will drop");
+    start(&mut cluster)?;
+    cluster.node(2).client()?.run_at("INSERT INTO app.t (k) VALUES (1)", Consistency::All)?;
+    let expect_keys = |node: &Node, keyspace: &str, first: i32| {
+        let select = format!("SELECT count(*), min(k) FROM {keyspace}.t");
+        let found = node.client()?.rows_at(&select, Consistency::All)?.shown()?;
+        ensure!(found == [format!("{} | {first}", 40 - first)], "{keyspace}: {found:?}");
+        Ok(())
+    };
+    expect_keys(cluster.node(2), "app", 1)?;
+    ensure!(!cluster.node(2).log()?.contains(KEPT));
+
+    // Two copies have the only rows of some ring partitions.
+    cluster.node(1).kill()?;
+    cluster.node(2).kill()?;
+    for node in [1, 2] {
+        cluster.node(node).go_back()?;
+        follow_refusal(cluster.node(node))?;
+    }
+    start(&mut cluster)?;
+    for node in &cluster.nodes()[1..] {
+        wait_for_status(node, &format!("{KEPT} app.t"))?;
+        ["app", "one", "two"]
+            .into_iter()
+            .try_for_each(|keyspace| expect_keys(node, keyspace, 0))?;
+    }
     cluster.finish()
 }
 
@@ -216,8 +303,7 @@ fn a_change_position_survives_a_marked_copy_that_is_refused_first() -> Result<()
     node.kill()?;
     node.go_back()?;
     declare(node, &[])?;
-    expect_refusal(node)?;
-    declare(node, &["--drop-old-rows"])?;
+    follow_refusal(node)?;
     start(&mut cluster)?;
     consumer.expect(&mut client, &["upsert | 7"])?;
     cluster.finish()

@@ -24,6 +24,7 @@ use crate::replica::Replica;
 use crate::reports::Reports;
 use crate::store::commit::CommitHandle;
 use crate::store::engine::Engine;
+use crate::store::records::old_copy::DropProgress;
 use crate::upkeep::anti_entropy::AntiEntropy;
 use crate::upkeep::handoff::HandOffProgress;
 use crate::upkeep::moves::MoveProgress;
@@ -185,9 +186,13 @@ impl AdminState {
         let metadata = metadata.chain(self.proposals.metadata_cache().kept_problem());
         let behind =
             self.anti_entropy.problems(snapshot).into_iter().chain(self.reclaimer.problem());
-        let behind = self.late_batches().into_iter().chain(behind);
+        let behind = self.late_batches().into_iter().chain(self.kept_old_rows()).chain(behind);
         let keys = self.security.iter().flat_map(|security| security.warnings());
         outage.into_iter().chain(keys).chain(remarks).chain(metadata).chain(behind).collect()
+    }
+
+    fn kept_old_rows(&self) -> Option<String> {
+        DropProgress::load(self.engine.as_ref()).ok()??.warning(self.clock.wall_us())
     }
 
     /// Reports logged batches that are overdue because replicas have not acknowledged them.

@@ -51,7 +51,7 @@ pub enum OldRows {
     Refuse,
     /// It runs with them.
     Keep,
-    /// It deletes the rows of the tables that its last start has refused.
+    /// It deletes the rows of the tables that its last start has refused, where others have them.
     Drop,
 }
 
@@ -71,9 +71,9 @@ pub enum IdentityError {
         "the data directory has gone back by more than half of gc.age, or of the \
          gc_grace_seconds of an lww table, so it may hold rows whose deletions the other replicas \
          have purged, in: {tables}. Run `starling rolled-back DIR --drop-old-rows`, and the next \
-         start deletes this node's rows of the named tables and recovers them from those \
-         replicas. If no replica has better rows, or if these rows only expire and are never \
-         deleted or overwritten, use --keep-old-rows instead"
+         start replaces this node's rows of the named tables with those of the other replicas. It \
+         keeps them, with a warning, where too many replicas have gone back too. If these rows \
+         only expire and are never deleted or overwritten, --keep-old-rows is faster"
     )]
     PredatesPurge { tables: String },
     #[error(
@@ -106,8 +106,8 @@ pub enum EpochError {
     Unconfirmed,
     #[error("still recovering rows from the other replicas")]
     Fenced,
-    /// The node no longer accepts rows, because it is leaving its cluster.
-    #[error("about to leave the cluster")]
+    /// The node no longer accepts rows, because it is leaving its cluster or dropping old rows.
+    #[error("about to leave the cluster, or to drop old rows")]
     Leaving,
 }
 
@@ -191,7 +191,7 @@ pub struct Identity {
     current: StoreIdentity,
     counter: u64,
     runs: Arc<Runs>,
-    /// Whether the store refuses rows because the node is about to leave its cluster.
+    /// Whether the store refuses rows because the node is about to leave or to drop old rows.
     pub(super) is_closed: bool,
 }
 
@@ -295,21 +295,25 @@ impl Identity {
         let mark = file.record().map(|it| it.store);
         let old_copy = OldCopy::load(engine)?;
         let refused = old_copy.as_ref().and_then(OldCopy::refused_names);
+        let was_allowed = old_copy.as_ref().map_or(Ok(false), |copy| copy.may_drop(engine))?;
+        let is_allowed = mark == Some(DECLARED_WITHOUT_OLD_ROWS) && refused.is_some();
+        let keeps_old_rows = mark == Some(DECLARED_WITH_OLD_ROWS);
         let start = RunStart {
             id: RunId(uuid::Uuid::from_u128(fresh()).as_u64_pair().1),
             store: current.store,
             found_counter,
             counter,
-            keeps_old_rows: mark == Some(DECLARED_WITH_OLD_ROWS),
-            drops_old_rows: mark == Some(DECLARED_WITHOUT_OLD_ROWS) && refused.is_some(),
+            keeps_old_rows,
+            drops_old_rows: !keeps_old_rows && (is_allowed || was_allowed),
         };
         let mut batch = Batch::default();
         let runs = Arc::new(Runs::begin(engine, start, &mut batch)?);
         if start.keeps_old_rows {
             OldCopy::forget(&mut batch);
         } else if let Some(old_copy) = old_copy.filter(|_| start.drops_old_rows) {
-            tracing::info!(tables = refused, "deleting the rows that may predate a purge");
-            old_copy.drop_refused(current.store, &mut batch);
+            if is_allowed {
+                old_copy.allow_drop(&mut batch);
+            }
         } else if runs.is_refused() || refused.is_some() {
             let tables = refused.unwrap_or_else(|| UNNAMED_TABLES.to_owned());
             return Err(IdentityError::PredatesPurge { tables }.with_lone_writes(engine));
@@ -318,7 +322,7 @@ impl Identity {
             // The journal lacks the writes of that run.
             batch.delete(Family::Local, super::journal::TRUST);
         }
-        let identity = Self { files, current, counter, runs, is_closed: false };
+        let identity = Self { files, current, counter, runs, is_closed: start.drops_old_rows };
         identity.persist(engine, current, batch)?;
         Ok(identity)
     }

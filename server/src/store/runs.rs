@@ -54,7 +54,7 @@ pub(super) struct RunStart {
     pub(super) counter: u64,
     /// Whether the operator has accepted rows that may predate a purge.
     pub(super) keeps_old_rows: bool,
-    /// Whether this start deletes such rows.
+    /// Whether the operator has allowed dropping such rows.
     pub(super) drops_old_rows: bool,
 }
 

@@ -10,8 +10,9 @@ use harness::{Cluster, Node, admin, log};
 use super::faults::FAULT_DURATION;
 
 /// The warnings that a snapshot explains.
-pub(super) const WARNINGS: [&str; 4] = [
+pub(super) const WARNINGS: [&str; 5] = [
     log::ROLLED_BACK,
+    "are dropped only if most of their replicas are intact",
     "one data directory is a copy",
     "a logged batch of an older store",
     // A snapshot from between a join and its cleanup has rows of ranges that have moved away.

@@ -23,7 +23,7 @@ const CHOSEN: &[u8] = b"chosen";
 const BATCH_LOG: &[u8] = b"batch-log/";
 
 /// The file with the host id and the store id.
-pub(crate) const IDENTITY: &str = "identity";
+const IDENTITY: &str = "identity";
 
 /// Returns the store id of a disk. It follows the magic bytes, the format and the host id.
 pub(crate) fn store(disk: &MemoryDisk) -> Option<StoreId> {

@@ -15,8 +15,7 @@ use server::clock::{Clock, Random};
 use server::config::{ByteSize, Config, Machine};
 use server::faults::Fault;
 use server::node::{Environment, Order, Pace, Threads, run_on};
-use server::store::directory::Directory as _;
-use server::store::engine::EngineError;
+use server::store::identity::{OldRows, declare_rollback};
 use server::store::open_in_memory;
 use server::store::simulated::{MemoryDisk, Room};
 use tokio::sync::watch;
@@ -177,7 +176,7 @@ impl Host {
     }
 
     /// Runs the node until it is stopped; called for each start. A start that fails on a full disk
-    /// is retried, as a supervisor would do. The operator empties a copy that is too old to run.
+    /// is retried, as a supervisor would do. The operator lets a refused copy drop its old rows.
     pub(crate) async fn run(self: Rc<Self>) -> turmoil::Result {
         if matches!(Plan::of(self.seed), Plan::Twins(_)) {
             return self.run_unsupervised().await;
@@ -189,7 +188,9 @@ impl Host {
                     if error.to_string().contains(TOO_OLD) && self.intact_store.get().is_none() =>
                 {
                     self.refusals.update(|count| count + 1);
-                    self.start_from(self.identity_only()?);
+                    let disk = self.disk.copy();
+                    declare_rollback(&disk, OldRows::Drop)?;
+                    self.start_from(disk);
                     self.is_restart_due.set(true);
                     return Ok(());
                 }
@@ -250,12 +251,6 @@ impl Host {
             }
         };
         Ok(run_on(self.config(), "simulated", opened, environment, stopped).await?)
-    }
-
-    fn identity_only(&self) -> Result<MemoryDisk, EngineError> {
-        let disk = MemoryDisk::new();
-        disk.replace(copies::IDENTITY, &self.disk.read(copies::IDENTITY)?.unwrap_or_default())?;
-        Ok(disk)
     }
 
     /// Returns and clears the request for a start after a refusal.

@@ -205,7 +205,7 @@ impl WriteTxn<'_> {
         self.stamping.is_alone
     }
 
-    /// Whether the store accepts rows. It does not while the node is about to leave its cluster.
+    /// Whether the store accepts rows. It does not before the node leaves or drops old rows.
     pub fn is_open(&self) -> bool {
         !self.stamping.is_closed
     }

@@ -4,19 +4,23 @@
 //!
 //! ```text
 //! local: "old-copy/1" -> store id, its tables, the lost time, the verdict    (postcard)
+//!        "old-rows/1" -> the tables that may be dropped, or those that were kept
 //! ```
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use ring::StoreId;
-use schema::TableEpoch;
 use serde::{Deserialize, Serialize};
 
 use crate::store::commit::{Mutation, WriteTxn};
 use crate::store::engine::{Batch, Engine, EngineError, Family};
 
 const KEY: &str = "old-copy/1";
+const OLD_ROWS: &str = "old-rows/1";
+
+/// How long the status warns of old rows that were kept.
+const WARNED_FOR: Duration = Duration::from_hours(24);
 
 /// A rollback that exceeds the limit of some table.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,6 +46,29 @@ pub struct LostTime {
     pub epoch: u64,
 }
 
+/// How far `starling rolled-back --drop-old-rows` has got.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum DropProgress {
+    /// The rows of these table ids and table epochs may be dropped. The store accepts no rows.
+    Allowed(BTreeSet<(u32, u32)>),
+    /// Some rows were kept, because too many other replicas had gone back too.
+    Kept {
+        /// The names of their tables.
+        tables: String,
+        /// When, by the wall clock.
+        at_us: i64,
+    },
+}
+
+/// Ends the refusal once the old rows are dropped, and lets the store accept rows again.
+#[derive(Debug)]
+pub struct EndRefusal {
+    /// The record with the refusal.
+    pub copy: OldCopy,
+    /// A [`DropProgress::Kept`], if the operator must be warned.
+    pub kept: Option<DropProgress>,
+}
+
 /// Whether the store must neither send nor delete rows, because they may predate a purge.
 pub fn is_in_doubt(engine: &dyn Engine) -> bool {
     let is_accepted = |copy: OldCopy| copy.refused.is_some_and(|tables| tables.is_empty());
@@ -60,20 +87,66 @@ impl OldCopy {
         (!names.is_empty()).then(|| names.join(", "))
     }
 
-    /// Deletes the rows of the refused tables in `batch`. The new `store` checks the others again.
-    pub(in crate::store) fn drop_refused(mut self, store: StoreId, batch: &mut Batch) {
-        let refused = self.refused.take().unwrap_or_default();
-        for &(table, epoch) in refused.keys() {
-            for family in [Family::Derived, Family::Rows] {
-                batch.remove_range(family, TableEpoch { table, epoch }.range());
-            }
-        }
-        self.tables.retain(|table| !refused.contains_key(table));
-        batch.put(Family::Local, KEY, super::encode(&Self { store, ..self }));
+    /// Whether the operator has allowed dropping the rows of all refused tables.
+    pub fn may_drop(&self, engine: &dyn Engine) -> Result<bool, EngineError> {
+        let Some(DropProgress::Allowed(allowed)) = DropProgress::load(engine)? else {
+            return Ok(false);
+        };
+        Ok(self.refused.iter().flat_map(BTreeMap::keys).all(|table| allowed.contains(table)))
+    }
+
+    /// Allows dropping the rows of the refused tables.
+    pub(in crate::store) fn allow_drop(&self, batch: &mut Batch) {
+        let tables = self.refused.iter().flat_map(BTreeMap::keys).copied().collect();
+        batch.put(Family::Local, OLD_ROWS, super::encode(&DropProgress::Allowed(tables)));
     }
 
     pub(in crate::store) fn forget(batch: &mut Batch) {
         batch.delete(Family::Local, KEY);
+        batch.delete(Family::Local, OLD_ROWS);
+    }
+}
+
+impl DropProgress {
+    /// Reads the record.
+    pub fn load(engine: &dyn Engine) -> Result<Option<Self>, EngineError> {
+        super::read(engine, OLD_ROWS)
+    }
+
+    /// Returns the warning about rows that were recently kept.
+    pub fn warning(&self, now_us: i64) -> Option<String> {
+        let Self::Kept { tables, at_us } = self else { return None };
+        (Duration::from_micros(now_us.abs_diff(*at_us)) < WARNED_FOR).then(|| {
+            format!(
+                "deleted rows may return in {tables}: this node kept its old rows, because too \
+                 many of their replicas had gone back too or were lost"
+            )
+        })
+    }
+}
+
+impl Mutation for EndRefusal {
+    type Answer = ();
+
+    fn size(&self) -> usize {
+        self.copy.size()
+    }
+
+    fn may_use_reserve(&self) -> bool {
+        true
+    }
+
+    fn run(self, txn: &mut WriteTxn<'_>) {
+        let Self { mut copy, kept } = self;
+        // Witnesses present their places again. The record then judges only the other tables.
+        let refused = copy.refused.replace(BTreeMap::new()).unwrap_or_default();
+        copy.tables.retain(|table| !refused.contains_key(table));
+        OldCopy { store: txn.store(), ..copy }.run(txn);
+        match kept {
+            Some(kept) => txn.put(Family::Local, OLD_ROWS, super::encode(&kept)),
+            None => txn.delete(Family::Local, OLD_ROWS),
+        }
+        txn.set_open(true);
     }
 }
 
@@ -103,5 +176,8 @@ mod tests {
         let refused = Some([((2, 3), "t".to_owned())].into());
         let copy = OldCopy { store: StoreId(9), tables: vec![(2, 3)], lost, refused };
         assert_eq!(super::super::encode(&copy), [9, 1, 2, 3, 4, 5, 0, 6, 1, 1, 2, 3, 1, b't']);
+        assert_eq!(super::super::encode(&DropProgress::Allowed([(2, 3)].into())), [0, 1, 2, 3]);
+        let kept = DropProgress::Kept { tables: "t".to_owned(), at_us: 2 };
+        assert_eq!(super::super::encode(&kept), [1, 1, b't', 4]);
     }
 }

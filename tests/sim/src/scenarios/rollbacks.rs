@@ -9,7 +9,7 @@
 //! seed mod 8 = 3         One node starts twice from the copy of a clean stop.
 //! seed mod 8 = 4         One node goes back a few seconds, while all its witnesses lose power.
 //! seed mod 8 = 5         All nodes go back.
-//! seed mod 8 = 6         One node goes back to before a purge.
+//! seed mod 8 = 6         One node goes back to before a purge, or all replicas go back as far.
 //! seed mod 8 = 7         Replicas lose power with rows that the others lack. No disk goes back.
 //! ```
 
@@ -84,6 +84,7 @@ impl RollbackFocus {
             Self::StoppedCopy => run.stopped_copy(&mut sums).await,
             Self::CrashedWitnesses => run.crashed_witnesses(&mut sums).await,
             Self::AllNodes => run.all_nodes(&mut sums).await,
+            Self::BeforePurge if run.toss() => run.last_copies().await,
             Self::BeforePurge => run.before_purge(&mut sums).await,
             Self::PowerCuts => run.power_cuts(&mut sums).await,
         }?;
@@ -203,7 +204,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// The copy must refuse to run. The operator then keeps only its identity.
+    /// The copy must refuse to run. It then drops its old rows.
     async fn before_purge(&self, sums: &mut Sums<'_>) -> Result<()> {
         let (testbed, [node, ..]) = (self.testbed, self.replicas);
         let disk = testbed.host(node).disk().copy();
@@ -221,6 +222,25 @@ impl Run<'_> {
         self.start(&[node], &[]).await?;
         self.expect("a copy from before a purge runs", || testbed.host(node).refusals() > 0).await;
         sums.add(node).await;
+        Ok(())
+    }
+
+    /// All replicas are refused, and may drop their old rows. They must keep them.
+    async fn last_copies(&self) -> Result<()> {
+        let testbed = self.testbed;
+        let disks = self.replicas.map(|node| testbed.host(node).disk().copy());
+        sleep(ROLLBACK_PURGE_AGE).await;
+        for (node, disk) in self.replicas.into_iter().zip(disks) {
+            declare_rollback(&disk, OldRows::Refuse)?;
+            testbed.host(node).start_from(disk);
+        }
+        self.start(&self.replicas, &[]).await?;
+        let are_refused = || self.replicas.iter().all(|node| testbed.host(*node).refusals() > 0);
+        self.expect("an old copy runs", are_refused).await;
+        // Most seeds may have lost their votes.
+        let intact = ALL.into_iter().find(|node| !self.replicas.contains(node));
+        let intact = testbed.host(intact.context("all nodes are replicas")?);
+        intact.reform(Vec::from_iter(copies::store(intact.disk())));
         Ok(())
     }
 
