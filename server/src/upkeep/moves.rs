@@ -164,7 +164,9 @@ impl MoveProgress {
     /// out, as in `cannot copy from 10.0.0.2`.
     pub fn obstacles(&self) -> Vec<String> {
         let all = [&self.copy_obstacle, &self.catch_up_obstacle].into_iter();
-        all.filter_map(|obstacle| obstacle.load().as_deref().cloned()).collect()
+        let mut all: Vec<_> = all.filter_map(|it| it.load().as_deref().cloned()).collect();
+        all.dedup();
+        all
     }
 }
 
