@@ -29,7 +29,7 @@ use super::shared_ranges::{SharedRanges, lists_of, shares, table_epoch_of};
 use crate::faults::{Fault, Faults};
 use crate::membership::LISTEN_MAX;
 use crate::replica::GroupId;
-use crate::store::identity::{Origin, StoreIdentity};
+use crate::store::identity::{Origin, RenewalReason, StoreIdentity};
 
 /// The maximum number of ring partitions pulled in one session.
 const PARTITIONS_TOGETHER: usize = 16;
@@ -160,6 +160,10 @@ impl<'a> Recovery<'a> {
         let is_lowered = self.lower_fence(store_identity.store).await;
         if is_lowered && !has_reported_loss {
             tracing::info!(store = %store_identity.store, "recovered all rows from the other replicas");
+            if let Origin::Generated { reason: RenewalReason::Salvaged, .. } = store_identity.origin
+            {
+                self.service.replica.engine().maintenance().release_damaged();
+            }
         }
         is_lowered
     }
@@ -221,9 +225,8 @@ impl<'a> Recovery<'a> {
         let mut are_fenced = BTreeMap::new();
         for share in shares.iter().filter(|share| alive.contains(&share.peer)) {
             if let Entry::Vacant(place) = are_fenced.entry(share.peer) {
-                // A peer that does not respond may be down. A later attempt asks it again.
-                let Some(is_fenced) = self.is_fenced(share.peer).await else { return false };
-                place.insert(is_fenced);
+                // A peer that does not respond counts as down. A later attempt asks it again.
+                place.insert(self.is_fenced(share.peer).await);
             }
         }
         let mut partitions: BTreeMap<(TableEpoch, u16), PeerReplicas> = BTreeMap::new();
@@ -242,7 +245,7 @@ impl<'a> Recovery<'a> {
                 };
                 let others = partitions.entry((share.table_epoch, *partition));
                 let others = others.or_insert_with(|| PeerReplicas::of(lists(), me));
-                match are_fenced.get(&share.peer) {
+                match are_fenced.get(&share.peer).copied().flatten() {
                     Some(false) => others.whole.push(share.peer),
                     Some(true) => others.fenced.push(share.peer),
                     None => {}
@@ -271,7 +274,7 @@ impl<'a> Recovery<'a> {
                 self.service.note(&part, &outcome);
             }
         }
-        let of_whole = |(_, peer, _): &Source| !are_fenced[peer];
+        let of_whole = |(_, peer, _): &Source| are_fenced[peer] == Some(false);
         self.complete.extend(given.iter().copied().filter(of_whole));
         let lacking = partitions.iter().filter(|((table_epoch, number), others)| {
             let has_given = |peer: &HostId| {
