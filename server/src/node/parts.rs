@@ -118,13 +118,7 @@ impl NodeParts {
         let pool = Pool::new(introduction.clone(), pool_options(&config, &clock, network));
         let pool = Arc::new(pool.with_large_rows(&memory, threads.heavy()));
         let peers = Peers { cluster: cluster.clone(), pool: pool.clone(), clock: clock.clone() };
-        let metadata_cache = MetadataCache::new(
-            cluster.clone(),
-            commits.clone(),
-            pool.clone(),
-            clock.clone(),
-            random.clone(),
-        );
+        let metadata_cache = MetadataCache::new(peers.clone(), commits.clone(), random.clone());
         let metadata_cache = Arc::new(metadata_cache.with_faults(faults));
         let replica = replica(&config, &engine, &commits, &threads).with_memory(memory);
         let replica = Arc::new(replica.behind(fence.clone()));

@@ -24,10 +24,9 @@ use tokio::time::{Instant, timeout_at};
 
 use super::delta::{Deltas, MetadataRequest};
 use super::kept_tables::KeptTables;
-use crate::clock::{Clock, Random};
-use crate::cluster::Cluster;
+use crate::clock::Random;
 use crate::faults::Faults;
-use crate::peer::{Peers, Pool, Target};
+use crate::peer::{Peers, Target};
 use crate::store::commit::{CommitError, CommitHandle, Mutation, WriteTxn};
 use crate::store::engine::{Engine, EngineError, Family};
 
@@ -90,16 +89,10 @@ type FetchLock = Arc<tokio::sync::Mutex<()>>;
 
 impl MetadataCache {
     /// Creates an empty cache. Call [`MetadataCache::load`] to read the value on disk.
-    pub fn new(
-        cluster: Arc<Cluster>,
-        commits: CommitHandle,
-        pool: Arc<Pool>,
-        clock: Arc<dyn Clock>,
-        random: Random,
-    ) -> Self {
-        let deltas = Deltas::new(Arc::clone(&cluster), Arc::clone(&pool));
+    pub fn new(peers: Peers, commits: CommitHandle, random: Random) -> Self {
+        let deltas = Deltas::new(Arc::clone(&peers.cluster), Arc::clone(&peers.pool));
         Self {
-            peers: Peers { cluster, pool, clock },
+            peers,
             commits,
             faults: Faults::NONE,
             random,

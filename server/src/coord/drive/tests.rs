@@ -31,8 +31,8 @@ use crate::coord::{
 use crate::network::TcpNetwork;
 use crate::peer::tests::FixedHello;
 use crate::peer::{
-    Handler, Hello, Listener, PeerAnswer, PoolOptions, RangeRequest, ReceivedRequest, Refusal,
-    RowList,
+    Handler, Hello, Listener, PeerAnswer, Peers, PoolOptions, RangeRequest, ReceivedRequest,
+    Refusal, RowList,
 };
 use crate::replica::{ReplicaPage, StandInQuota};
 use crate::store::commit::{CommitHandle, QueueLimits, queue};
@@ -294,13 +294,8 @@ impl Restarted {
             network: Arc::new(TcpNetwork::default()),
         };
         let pool = Arc::new(Pool::new(Arc::new(FixedHello(me, StoreId(1), one_at)), options));
-        let metadata_cache = MetadataCache::new(
-            Arc::clone(&cluster),
-            commits.clone(),
-            Arc::clone(&pool),
-            Arc::clone(&clock),
-            Random::seeded(seed),
-        );
+        let peers = Peers { cluster: cluster.clone(), pool: pool.clone(), clock: clock.clone() };
+        let metadata_cache = MetadataCache::new(peers, commits.clone(), Random::seeded(seed));
         let coordinator = Coordinator::new(CoordinatorParts {
             cluster,
             pool,

@@ -104,15 +104,10 @@ fn front() -> Arc<Front> {
         network: Arc::new(TcpNetwork::default()),
     };
     let pool = Arc::new(Pool::new(Arc::new(FixedHello(me, StoreId(1), ADDRESS)), options));
-    let metadata_cache = Arc::new(MetadataCache::new(
-        Arc::clone(&cluster),
-        commits.clone(),
-        Arc::clone(&pool),
-        Arc::clone(&clock),
-        Random::seeded(1),
-    ));
     let random = Random::seeded(1);
     let peers = Peers { cluster: cluster.clone(), pool: pool.clone(), clock: clock.clone() };
+    let metadata_cache = MetadataCache::new(peers.clone(), commits.clone(), random.clone());
+    let metadata_cache = Arc::new(metadata_cache);
     let (proposals, _) = Proposals::new(
         peers.clone(),
         Arc::clone(&metadata_cache),

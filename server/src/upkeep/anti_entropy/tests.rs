@@ -174,13 +174,8 @@ fn born(unborn: PendingNode, value: &ClusterMetadata) -> Node {
     };
     let local = Arc::new(FixedHello(store_identity.host, store_identity.store, address));
     let pool = Arc::new(Pool::new(Arc::clone(&local) as Arc<dyn Handshake>, pool_options));
-    let metadata_cache = Arc::new(MetadataCache::new(
-        Arc::clone(&cluster),
-        commits.clone(),
-        Arc::clone(&pool),
-        Arc::clone(&clock),
-        Random::seeded(1),
-    ));
+    let peers = Peers { cluster: cluster.clone(), pool: pool.clone(), clock: clock.clone() };
+    let metadata_cache = Arc::new(MetadataCache::new(peers, commits.clone(), Random::seeded(1)));
     let fence = Arc::new(Fence::load(engine.as_ref(), commits.clone()).unwrap());
     let replica = Replica::new(Arc::clone(&engine), commits.clone(), StandInQuota::up_to(1 << 20));
     let replica = replica.behind(Arc::clone(&fence)).in_pieces_of(piece_rows);
