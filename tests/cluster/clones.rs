@@ -126,6 +126,12 @@ fn start_with_recycled_seed(source: &mut Cluster, clone: &mut Cluster) -> Result
     clone.node(0).replace_seed(2, &seed(source));
     start(clone)?;
     clone.kill_all()?;
+    // Without its metadata, a clone could not tell its source from its own cluster.
+    let node = clone.node(0);
+    node.back_up()?;
+    fs::remove_dir_all(node.data_dir().join("rows"))?;
+    expect_refused_start(node, "belongs to its source")?;
+    node.go_back()?;
     (0..2).for_each(|node| clone.node(node).replace_seed(2, &own));
     start(source)
 }

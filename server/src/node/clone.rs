@@ -10,7 +10,8 @@
 //! writer ids, receipts and trust, and each node recovers rows and Paxos state behind its fence.
 //!
 //! Invariant: from its first change on, a copy starts only as a member of the clone. Its metadata
-//! has no address of the source, and its first start refuses seeds at those addresses.
+//! has no address of the source, and it refuses seeds at those addresses at its first start, or
+//! if it has lost that metadata.
 
 mod plan;
 
@@ -28,7 +29,7 @@ use crate::config::Config;
 use crate::membership::resolve;
 use crate::register::{self, CHOSEN};
 use crate::store::directory::{Directory as _, read_small};
-use crate::store::engine::{Engine as _, Family};
+use crate::store::engine::{Engine, Family};
 use crate::store::stopped::{StoppedStore, start_counter_in};
 
 /// The file with the [`CloneMark`]. It is outside the rows, so that it outlasts their loss.
@@ -99,7 +100,8 @@ pub fn apply(path: &Path, plan: &ClonePlan) -> Result<ClonedNode> {
 }
 
 /// Refuses the start of a clone that is unfinished, or that still has its source's seeds.
-pub(super) async fn check_start(config: &Config) -> Result<()> {
+/// `store` is `None` before the store is opened.
+pub(super) async fn check_start(config: &Config, store: Option<&dyn Engine>) -> Result<()> {
     let path = config.node.data_dir.join(MARK);
     // Opening the store explains better what is wrong with an unusable directory.
     if !path.is_file() {
@@ -107,8 +109,13 @@ pub(super) async fn check_start(config: &Config) -> Result<()> {
     }
     let Some(mark) = CloneMark::read(&config.node.data_dir)? else { return Ok(()) };
     ensure!(mark.is_complete, "`starling clone apply` was interrupted: run it again");
-    // Addresses get recycled. Once the clone has run, the handshake keeps the clusters apart.
-    if start_counter_in(&config.node.data_dir).is_some_and(|it| it != mark.start_counter) {
+    // Addresses get recycled. Once the clone has run, the handshake keeps the clusters apart. That
+    // needs the cluster id of its metadata.
+    let is_apart = match store {
+        None => start_counter_in(&config.node.data_dir).is_some_and(|it| it != mark.start_counter),
+        Some(store) => store.get(Family::Register, CHOSEN).is_ok_and(|it| it.is_some()),
+    };
+    if is_apart {
         return Ok(());
     }
     for seed in &config.cluster.seeds {

@@ -93,7 +93,7 @@ pub async fn run(
         environment.clock = Arc::new(crate::clock::SkippingClock::new(file));
     }
     environment.credentials = credentials(&config, &environment.clock)?;
-    super::clone::check_start(&config).await?;
+    super::clone::check_start(&config, None).await?;
     let files = Files::take(&mut config);
     let sizes = size_store(&mut config);
     let stop = stop.shared();
@@ -108,6 +108,7 @@ pub async fn run(
     };
     let Some(opened) = opened else { return Ok(restart()) };
     let engine = Arc::clone(&opened.engine);
+    super::clone::check_start(&config, Some(engine.as_ref())).await?;
     let damage = engine.maintenance().watch_damage();
     let ended = serve(config, version, opened, environment, initializer, stop, leave).await;
     engine.maintenance().stop();
