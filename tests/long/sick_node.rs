@@ -147,6 +147,7 @@ impl Load {
             Sickness::FullDisk(_) => ensure!(victim.log()?.contains("is_full=true")),
             Sickness::HangingSync => ensure!(victim.log()?.contains("is_stalled=true")),
             Sickness::ClockAhead(_) => ensure!(is_ahead(victim)?),
+            Sickness::FailingSync | Sickness::FailingReads => unreachable!("the node would exit"),
         }
         sickness.end(victim)?;
         if self.is_clock_wrong.load(SeqCst) {

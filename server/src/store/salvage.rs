@@ -110,6 +110,7 @@ impl<'a> Salvage<'a> {
                 opened => return opened,
             }
         }
+        tracing::info!("reading all SSTables to find bad sectors");
         sectors::replace_unreadable(&self.rows, true)?;
         if let Some(reason) = note()? {
             self.run(&String::from_utf8_lossy(&reason))?;
@@ -119,7 +120,8 @@ impl<'a> Salvage<'a> {
 
     /// Finishes a salvage that a crash interrupted between the two renames.
     fn resume(&self) -> Result<(), EngineError> {
-        if !self.rows.exists() && self.new.exists() {
+        let failed = |error| EngineError::io(&error, &format!("list {}", self.home.display()));
+        if !self.rows.try_exists().map_err(failed)? && self.new.try_exists().map_err(failed)? {
             rename(&self.new, &self.rows)?;
             sync_directory(self.home)?;
         }
@@ -258,7 +260,8 @@ fn link_files(from: &Path, to: &Path) -> Result<(), EngineError> {
     fs::DirBuilder::new().mode(0o700).create(to).map_err(failed)?;
     for entry in fs::read_dir(from).map_err(failed)? {
         let path = entry.map_err(failed)?.path();
-        let Some(name) = path.file_name().filter(|name| path.is_file() && *name != "LOCK") else {
+        let is_file = path.metadata().map_err(failed)?.is_file();
+        let Some(name) = path.file_name().filter(|name| is_file && *name != "LOCK") else {
             continue;
         };
         let (is_final, place) = (path.extension().is_some(), to.join(name));

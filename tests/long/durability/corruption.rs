@@ -161,7 +161,8 @@ fn a_lone_node_gives_up_rows_only_for_a_lasting_error_in_a_part_of_a_file() -> R
     let url = format!("file://{}", folder.path().display());
     cluster.command(0, &["backup", "--to", &url])?;
     let restarts = |node: &Node| anyhow::Ok(node.log()?.matches("restarting").count());
-    // Each scrub flushes a row, so that compactions read the sector too. They may also remove it.
+    // Each scrub flushes new tombstones, so that compactions read the sector too. They may also
+    // remove it. RocksDB merges small files only with each other, so one tombstone would not do.
     let fail_until_restart = |cluster: &mut Cluster, failures| {
         let node = &cluster.nodes()[0];
         let before = restarts(node)?;
@@ -169,8 +170,9 @@ fn a_lone_node_gives_up_rows_only_for_a_lasting_error_in_a_part_of_a_file() -> R
         wait::until_ok("a restart", LIMIT, || {
             if restarts(node)? == before {
                 spoilt.push(spoil_sector(node, &damage::largest_table(&data)?, 50, failures)?);
-                node.client()?
-                    .run("DELETE FROM app.lww WHERE k IN (-1, -2, -3, -4, -5, -6, -7, -8)")?;
+                let keys = (0..100).map(|key| format!("-{}{key:02}", spoilt.len()));
+                let keys = keys.collect::<Vec<_>>().join(", ");
+                node.client()?.run(&format!("DELETE FROM app.lww WHERE k IN ({keys})"))?;
                 cluster.command(0, &["repair", "--wait"])?;
             }
             ensure!(restarts(node)? > before && admin::is_ready(address));

@@ -112,18 +112,22 @@ fn adopt_if_ingested(
     clear(donor)?;
     let db = open_db(donor, options, &Arc::default(), ReplayMode::Salvage).map_err(read_error)?;
     let family = db.cf_handle(Family::Rows.name()).expect("it was opened with the database");
-    let is_row = |(key, _): (Box<[u8]>, _)| !entry::is_entry(&key);
-    let has_rows = db.ingest_external_file_cf(family, vec![table]).is_ok()
-        && db
-            .iterator_cf(family, IteratorMode::Start)
-            .next()
-            .is_some_and(|it| it.is_ok_and(is_row));
-    if !has_rows {
-        return Ok(());
+    let is_row = |(key, _): &(Box<[u8]>, _)| !entry::is_entry(key);
+    let first_row = || db.iterator_cf(family, IteratorMode::Start).next().transpose();
+    match db.ingest_external_file_cf(family, vec![table]).and_then(|()| first_row()) {
+        Err(error) if is_of_system(error.as_ref()) => return Err(read_error(error)),
+        first if !first.as_ref().is_ok_and(|it| it.as_ref().is_some_and(is_row)) => return Ok(()),
+        _ => {}
     }
     let mut how = CompactOptions::default();
     how.set_bottommost_level_compaction(BottommostLevelCompaction::Force);
     db.compact_range_cf_opt(family, None::<&[u8]>, None::<&[u8]>, &how);
+    // A compaction returns no error, but the next write does.
+    if let Err(error) = db.delete_cf(family, NO_KEY)
+        && is_of_system(error.as_ref())
+    {
+        return Err(read_error(error));
+    }
     let rows = table.parent().expect("it was listed in a directory");
     for (number, file) in (next_number(rows)?..).zip(db.live_files().map_err(read_error)?) {
         let place = rows.join(format!("{number:06}.sst"));

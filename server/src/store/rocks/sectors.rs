@@ -37,6 +37,9 @@ const DAMAGE_PAUSE: Duration = Duration::from_secs(5);
 
 const BLOCK_BYTES: u64 = 4 << 10;
 
+/// The size of a read, unless it fails.
+const CHUNK_BYTES: u64 = 1 << 20;
+
 /// Returns the file and the bytes that an error message reports as unreadable.
 pub(super) fn failed_read(rows: &Path, message: &str) -> Option<(PathBuf, Range<u64>)> {
     // RocksDB passes on only the text of an error number.
@@ -134,15 +137,20 @@ fn replace_file(rows: &Path, file: &Path, known: &Gaps, copy: &Path) -> Result<(
     if gaps.is_empty() {
         return fs::remove_file(copy).map_err(failed);
     }
-    if !gaps.iter().all(|gap| known.contains(gap)) {
+    // A gap may shrink. If one is new or has grown, the disk may be failing as a whole.
+    let was_bad =
+        |gap: &Range<u64>| known.iter().any(|it| it.start <= gap.start && gap.end <= it.end);
+    if !gaps.iter().all(was_bad) {
         return Err(failed(Errno::IO.into()));
     }
     target.sync_all().map_err(failed)?;
     let originals = rows.join(ORIGINALS);
     let original = originals.join(file.file_name().unwrap_or_default());
     create_private(&originals).map_err(failed)?;
-    if !original.exists() {
-        fs::hard_link(file, &original).map_err(failed)?;
+    match fs::hard_link(file, &original).map_err(|error| (Errno::from_io_error(&error), error)) {
+        // An earlier original stays. A file system without hard links keeps only the copy.
+        Ok(()) | Err((Some(Errno::EXIST | Errno::PERM | Errno::NOTSUP), _)) => {}
+        Err((_, error)) => return Err(failed(error)),
     }
     sync_directory(&originals)?;
     if is_table(file) {
@@ -156,32 +164,68 @@ fn replace_file(rows: &Path, file: &Path, known: &Gaps, copy: &Path) -> Result<(
     sync_directory(file.parent().unwrap_or(rows))
 }
 
-/// Copies a part of a file, with `0xFF` for its gaps. Zeros would pass for the WAL's padding. Each
-/// consecutive failure skips twice as much, so that a large gap costs few reads.
+/// Copies a part of a file, with `0xFF` for its gaps. Zeros would pass for the WAL's padding.
 fn copy_blocks(path: &Path, bytes: Range<u64>, target: &mut impl Write) -> io::Result<Gaps> {
     let file = File::open(path)?;
     let end = bytes.end.min(file.metadata()?.len());
-    let mut gaps = Gaps::new();
-    let mut block = Vec::new();
-    let mut offset = bytes.start - bytes.start % BLOCK_BYTES;
-    let mut skipped = BLOCK_BYTES;
-    while offset < end {
-        block.resize(usize::try_from(BLOCK_BYTES.min(end - offset)).expect("it is small"), 0);
-        match file.read_exact_at(&mut block, offset) {
-            Ok(()) => {
-                target.write_all(&block)?;
-                offset += BLOCK_BYTES;
-                skipped = BLOCK_BYTES;
-            }
+    let read = |offset: u64, len: u64| {
+        let mut part = vec![0; usize::try_from(len.min(end - offset)).expect("it is small")];
+        match file.read_exact_at(&mut part, offset) {
             Err(error) if Errno::from_io_error(&error).is_some_and(|it| ERRORS.contains(&it)) => {
-                let len = skipped.min(end - offset);
-                io::copy(&mut io::Read::take(io::repeat(u8::MAX), len), target)?;
-                gaps.push(offset..offset + len);
-                offset += len;
-                skipped *= 2;
+                Ok(None)
             }
-            Err(error) => return Err(error),
+            outcome => outcome.map(|()| Some(part)),
+        }
+    };
+    let mut gaps = Gaps::new();
+    let mut offset = bytes.start - bytes.start % BLOCK_BYTES;
+    let mut blockwise_until = 0;
+    while offset < end {
+        let is_chunk = offset >= blockwise_until && end - offset >= CHUNK_BYTES;
+        match read(offset, if is_chunk { CHUNK_BYTES } else { BLOCK_BYTES })? {
+            Some(part) => {
+                target.write_all(&part)?;
+                offset += part.len() as u64;
+            }
+            None if is_chunk => blockwise_until = offset + CHUNK_BYTES,
+            None => {
+                let gap_end = end_of_gap(offset..end, |at| Ok(read(at, BLOCK_BYTES)?.is_some()))?;
+                io::copy(&mut io::Read::take(io::repeat(u8::MAX), gap_end - offset), target)?;
+                gaps.push(offset..gap_end);
+                offset = gap_end;
+            }
         }
     }
     target.flush().map(|()| gaps)
+}
+
+/// Returns the end of the gap with which `rest` begins. The steps double until a block is readable,
+/// so that a large gap costs few failed reads. The search then walks back to the last bad block.
+fn end_of_gap(rest: Range<u64>, is_readable: impl Fn(u64) -> io::Result<bool>) -> io::Result<u64> {
+    let mut bad = rest.start;
+    let mut step = BLOCK_BYTES;
+    while bad + step < rest.end && !is_readable(bad + step)? {
+        bad += step;
+        step *= 2;
+    }
+    let mut good = (bad + step).min(rest.end.next_multiple_of(BLOCK_BYTES));
+    while good - BLOCK_BYTES > bad && is_readable(good - BLOCK_BYTES)? {
+        good -= BLOCK_BYTES;
+    }
+    Ok(good.min(rest.end))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_gap_ends_with_its_last_bad_block() {
+        let file_bytes = 40 * BLOCK_BYTES + 7;
+        for bad_blocks in 1..=40 {
+            let bad = BLOCK_BYTES..(1 + bad_blocks) * BLOCK_BYTES;
+            let found = end_of_gap(bad.start..file_bytes, |at| Ok(!bad.contains(&at)));
+            assert_eq!(found.unwrap(), bad.end.min(file_bytes));
+        }
+    }
 }
