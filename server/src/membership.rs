@@ -375,6 +375,11 @@ impl Membership {
     /// Logs the warnings about members that are new since the previous round.
     fn log_remarks(&self, reported: &mut Vec<String>) {
         let Some(snapshot) = self.cluster.snapshot() else { return };
+        // After a reform, the vote of a store that has not registered yet would look lost.
+        let store = self.commits.store_identity().store;
+        if snapshot.member(self.cluster.me()).is_some_and(|entry| entry.store != store) {
+            return;
+        }
         let warnings = MembershipWarnings::of(&self.cluster, &snapshot.value);
         let mut remarks = warnings.on_members();
         remarks.extend(warnings.too_few_votes());

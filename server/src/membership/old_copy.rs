@@ -109,6 +109,9 @@ impl Witness {
             return Ok(Phase::Member);
         }
         let Some(snapshot) = self.cluster.snapshot() else { return Ok(AGAIN) };
+        // The other replicas may have recovered without a member that was given up.
+        let is_given_up = snapshot.value.is_given_up(self.cluster.me());
+        anyhow::ensure!(!is_given_up, "this node is being removed, and may have their only copy");
         let health = self.survey(peers, &snapshot).await;
         let _turn = self.state.recovering.lock().await;
         let Some(copy) = OldCopy::load(engine)? else { return Ok(Phase::Member) };
@@ -163,11 +166,8 @@ impl Witness {
             };
             Some((member.host, health))
         };
-        // Replicas may have recovered without a member that was given up.
-        let me = self.cluster.me();
-        let is_asked = |member: &&Member| member.host != me && !snapshot.value.is_lost(me);
-        let asked = snapshot.value.members.iter().filter(is_asked).map(ask);
-        join_all(asked).await.into_iter().flatten().collect()
+        let others = snapshot.value.members.iter().filter(|it| it.host != self.cluster.me());
+        join_all(others.map(ask)).await.into_iter().flatten().collect()
     }
 
     /// Judges each ring partition of a table. During a move, its old replicas have every write.

@@ -137,7 +137,11 @@ impl Membership {
             let deadline = self.clock.now() + PROPOSE_WAIT;
             let outcome = self.proposals.propose_replacing(standby.clone(), change, deadline).await;
             if outcome.is_ok_and(|it| it != Proposed::Nothing) {
-                tracing::info!(host = %standby.host, "removed this node's standby, which is down");
+                tracing::warn!(
+                    host = %standby.host,
+                    "removed this node's standby, which is down. If it had begun to replace this \
+                     node, keep its directory: it may hold the only copy of writes at ONE"
+                );
             }
         }
     }
