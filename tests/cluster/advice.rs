@@ -10,7 +10,7 @@ const ROWS: usize = 50;
 
 #[test]
 fn each_advised_departure_keeps_all_rows() -> Result<()> {
-    let builder = Cluster::builder("advised-departures").nodes(7);
+    let builder = Cluster::builder("advised-departures").nodes(7).seeds(1);
     let builder = builder.set("cluster.partitions=16").set("moves.settle=1s");
     let builder = builder.set_on(3, "node.leave_on_stop=100ms").listed(&["without leaving"]);
     let mut cluster = builder.start_app(&["CREATE TABLE app.t (k int PRIMARY KEY)"])?;
@@ -41,10 +41,22 @@ fn each_advised_departure_keeps_all_rows() -> Result<()> {
     cluster.advice(0, "remove")?.follow()?;
     expect_rows(&cluster)?;
 
-    // A stopping node has too little time to leave.
-    cluster.node(3).stop()?;
+    // A stopping node has too little time to leave. Its moves wait for two nodes that are down.
+    [3, 2, 1].into_iter().try_for_each(|node| cluster.node(node).stop())?;
     cluster.wait_alive()?;
     Advice::find(&cluster.node(3).log()?, "remove")?.on(nodes[0]).follow()?;
+
+    // The removed node is the only source of some ring partitions of a new keyspace.
+    client.run(
+        "CREATE KEYSPACE lone WITH replication = \
+         {'class': 'SimpleStrategy', 'replication_factor': 1}",
+    )?;
+    (1..3).try_for_each(|node| cluster.node(node).start())?;
+    cluster.wait_ready()?;
+    cluster.wait_alive()?;
+    let advice = cluster.advice(0, "remove")?;
+    ensure!(advice.to_string().contains("--accept-loss"), "{advice}");
+    advice.follow()?;
     expect_rows(&cluster)?;
     cluster.finish()
 }

@@ -8,7 +8,7 @@ use anyhow::{Result, ensure};
 use harness::cluster::{Builder, READY_LIMIT, settle};
 use harness::commands::{starling, succeed};
 use harness::manual::Manual;
-use harness::{Cluster, Consistency, Node, log, place};
+use harness::{Advice, Cluster, Consistency, Node, log, place};
 
 const TABLES: [&str; 3] = [
     "CREATE TABLE app.t (k int PRIMARY KEY, v int) WITH conflict = 'merge' AND cdc = true",
@@ -74,8 +74,7 @@ fn rows(node: &Node, query: &str) -> Result<Vec<String>> {
 }
 
 fn start(cluster: &mut Cluster) -> Result<()> {
-    cluster.start_all()?;
-    cluster.wait_ready()?;
+    cluster.bring_up_all()?;
     cluster.nodes().iter().try_for_each(|node| rows(node, "SELECT k FROM app.t").map(drop))
 }
 
@@ -99,14 +98,14 @@ fn make_clone(source: &Cluster, clone: &mut Cluster, home: &Path) -> Result<Comm
     expect_failure(&early.apply, clone.node(2), "newer metadata than the plan")?;
 
     let commands = Commands::new(source, clone, &home.join("plan"))?;
-    with_words(&commands.plan, clone.node(2), succeed)?;
+    let apply = Advice::find(&with_words(&commands.plan, clone.node(2), succeed)?, "clone apply")?;
     let obstacle = clone.node(1).data_dir().join("identity.new");
     fs::create_dir(&obstacle)?;
     expect_failure(&commands.apply, clone.node(1), "identity.new")?;
     fs::remove_dir(obstacle)?;
     expect_refused_start(clone.node(1), "was interrupted")?;
     for node in clone.nodes() {
-        with_words(&commands.apply, node, succeed)?;
+        apply.clone().fill("DIR", node.data_dir().display()).follow()?;
     }
     Ok(commands)
 }

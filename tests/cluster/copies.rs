@@ -7,7 +7,7 @@ use harness::cluster::{Builder, READY_LIMIT, settle};
 use harness::commands::command_on;
 use harness::{Advice, Cluster, Consistency, Node, admin, log, place};
 
-use crate::rollbacks::{declare, wait_reason};
+use crate::rollbacks::{advised, declare, wait_reason};
 
 /// The address at which a copy starts.
 const SPARE: usize = 3;
@@ -73,15 +73,18 @@ fn a_node_moves_and_its_old_machine_stays_out_until_the_operator_decides() -> Re
 
     cluster.node(2).start()?;
     expect_exit(cluster.node(2), "starling clone")?;
+    let usage = Advice::find(&cluster.node(2).log()?, "clone")?.run()?.stderr;
+    ensure!(usage.contains("starling clone plan"), usage);
     let moved = admin::status(cluster.addresses()[SPARE])?;
     ensure!(moved.acceptors.contains(&moved.store), "the moved node has lost its vote");
     cluster.node(SPARE).stop()?;
     cluster.node(2).start()?;
     expect_exit(cluster.node(2), "starling rolled-back")?;
 
-    declare(cluster.node(2), &[])?;
+    advised(cluster.node(2))?.follow()?;
     restart(&mut cluster, &[2])?;
-    assert_eq!(count(cluster.node(2), "new")?, 1);
+    cluster.expect_rows("SELECT k FROM app.old", [1])?;
+    cluster.expect_rows("SELECT k FROM app.new", [1])?;
     cluster.finish()
 }
 
@@ -188,11 +191,14 @@ fn a_moved_node_advises_no_reform_while_its_seed_is_only_down() -> Result<()> {
 fn a_copy_from_before_the_cluster_grew_removes_no_member() -> Result<()> {
     let builder = builder("copy-alone").seeds(1).listed(&[log::LOST_WRITES]);
     let mut cluster = builder.start_first(1)?;
+    cluster.define_app(1, &[])?;
+    fill(&cluster, "old")?;
     cluster.node(0).stop()?;
     cluster.node(0).back_up()?;
     restart(&mut cluster, &[0, 1, 2])?;
+    let replication = "{'class': 'SimpleStrategy', 'replication_factor': 3}";
+    cluster.define(&[&format!("ALTER KEYSPACE app WITH replication = {replication}")])?;
     cluster.wait_settled(3)?;
-    cluster.define_app(3, &[])?;
     fill(&cluster, "new")?;
     cluster.kill_all()?;
     cluster.node(0).go_back()?;
@@ -201,6 +207,7 @@ fn a_copy_from_before_the_cluster_grew_removes_no_member() -> Result<()> {
 
     [1, 2].into_iter().try_for_each(|node| cluster.node(node).start())?;
     expect_exit(cluster.node(0), "before the cluster grew")?;
+    cluster.node(0).back_up()?;
     assert_eq!(count(cluster.node(1), "new")?, 1);
     let survivor = cluster.addresses()[1];
     cluster.advice(1, "seed reform")?.follow()?;
@@ -208,6 +215,14 @@ fn a_copy_from_before_the_cluster_grew_removes_no_member() -> Result<()> {
     cluster.node(0).replace_seed(0, &format!("{survivor}:7000"));
     restart(&mut cluster, &[0])?;
     cluster.expect_rows("SELECT k FROM app.new", [1])?;
+    fill(&cluster, "later")?;
+
+    // The message also offers to continue from the copy.
+    cluster.kill_all()?;
+    cluster.node(0).go_back()?;
+    advised(cluster.node(0))?.follow()?;
+    restart(&mut cluster, &[0])?;
+    cluster.expect_rows("SELECT k FROM app.old", [1])?;
     fill(&cluster, "later")?;
     cluster.finish()
 }

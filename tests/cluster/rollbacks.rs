@@ -18,8 +18,7 @@ fn builder(name: &str) -> Builder {
 }
 
 fn start(cluster: &mut Cluster) -> Result<()> {
-    cluster.start_all()?;
-    cluster.wait_ready()?;
+    cluster.bring_up_all()?;
     cluster.wait_alive()
 }
 
@@ -40,11 +39,15 @@ fn expect_refusal(node: &mut Node) -> Result<()> {
     Ok(())
 }
 
+/// Returns the `rolled-back` command that a node has logged last, for its directory.
+pub(crate) fn advised(node: &Node) -> Result<Advice> {
+    Ok(Advice::find(&node.log()?, "rolled-back")?.fill("DIR", node.data_dir().display()))
+}
+
 /// Starts a copy, and runs the command with which it exits.
 fn follow_refusal(node: &mut Node) -> Result<()> {
     expect_refusal(node)?;
-    let advice = Advice::find(&node.log()?, "rolled-back")?;
-    advice.fill("DIR", node.data_dir().display()).follow().map(drop)
+    advised(node)?.follow().map(drop)
 }
 
 fn wait_for_status(node: &Node, text: &str) -> Result<()> {
@@ -65,8 +68,7 @@ fn a_witness_that_returns_late_makes_a_serving_node_recover() -> Result<()> {
     cluster.node(absent).stop()?;
     cluster.node(victim).stop()?;
     cluster.node(victim).back_up()?;
-    cluster.node(victim).start()?;
-    cluster.wait_ready()?;
+    cluster.bring_up(victim)?;
     cluster.wait_alive()?;
     let insert = "INSERT INTO app.t (k) VALUES (1)";
     cluster.node(victim).client()?.run_at(insert, Consistency::Quorum)?;
@@ -105,10 +107,7 @@ fn a_copy_from_before_a_purge_is_refused_until_the_operator_decides() -> Result<
     start(&mut cluster)?;
     client.run_at("DELETE FROM app.t WHERE k = 1", Consistency::All)?;
     cluster.skip_gc_ages(GC_AGE)?;
-    settle("the purge", || {
-        ensure!(cluster.total("starling_purged_rows_total")? >= 3);
-        Ok(())
-    })?;
+    cluster.wait_total("starling_purged_rows_total", 3..)?;
 
     // A trial start in isolation, before the original's last run, makes the copy no younger.
     cluster.kill_all()?;
@@ -144,7 +143,7 @@ fn a_copy_from_before_a_purge_is_refused_until_the_operator_decides() -> Result<
     ensure!(!cluster.node(1).log()?.contains("holds acknowledged writes"));
     assert_eq!(settle("a read", || keys(&cluster.nodes()[0], Consistency::One))?, ["2"]);
 
-    declare(cluster.node(1), &["--keep-old-rows"])?;
+    advised(cluster.node(1))?.fill("--drop-old-rows", "--keep-old-rows").follow()?;
     start(&mut cluster)?;
     cluster.expect_rows("SELECT k FROM app.t", [1, 2])?;
     cluster.finish()
@@ -173,10 +172,7 @@ fn old_rows_are_dropped_only_while_most_replicas_are_intact() -> Result<()> {
     start(&mut cluster)?;
     client.run_at("DELETE FROM app.t WHERE k = 0", Consistency::All)?;
     cluster.skip_gc_ages(GC_AGE)?;
-    settle("the purge", || {
-        ensure!(cluster.total("starling_purged_rows_total")? >= 3);
-        Ok(())
-    })?;
+    cluster.wait_total("starling_purged_rows_total", 3..)?;
 
     // The copy waits for a replica that is down, also after a restart.
     cluster.node(1).stop()?;
@@ -246,10 +242,7 @@ fn a_short_wait_refuses_only_a_copy_with_rows_of_its_table() -> Result<()> {
     }
     client.run_at("DELETE FROM app.t WHERE k = 1", Consistency::All)?;
     cluster.skip_gc_ages(GC_AGE)?;
-    settle("the purge", || {
-        ensure!(cluster.total("starling_purged_rows_total")? >= 3);
-        Ok(())
-    })?;
+    cluster.wait_total("starling_purged_rows_total", 3..)?;
     cluster.node(1).kill()?;
     cluster.node(1).go_back()?;
     start(&mut cluster)?;
@@ -293,10 +286,7 @@ fn a_change_position_survives_a_marked_copy_that_is_refused_first() -> Result<()
     start(&mut cluster)?;
     client.run_at("DELETE FROM app.t WHERE k = 1", Consistency::All)?;
     cluster.skip_gc_ages(GC_AGE)?;
-    settle("the purge", || {
-        ensure!(cluster.total("starling_purged_rows_total")? >= 3);
-        Ok(())
-    })?;
+    cluster.wait_total("starling_purged_rows_total", 3..)?;
     client.run_at("INSERT INTO app.logged (k) VALUES (7)", Consistency::All)?;
 
     let node = cluster.node(2);

@@ -4,7 +4,7 @@ use std::fs;
 
 use anyhow::{Result, ensure};
 use harness::cluster::{READY_LIMIT, settle};
-use harness::{Client, Cluster, Node, admin, place};
+use harness::{Advice, Client, Cluster, Node, admin, place};
 use tempfile::TempDir;
 
 const SCHEMA: &str = "CREATE KEYSPACE app WITH replication = \
@@ -69,6 +69,21 @@ fn a_failing_file_is_named_with_its_line_and_its_directory_never_serves() -> Res
     expect_failure(node, "half initialized")?;
     node.set("node.init_dir=");
     expect_failure(node, "half initialized")?;
+    cluster.finish()
+}
+
+#[test]
+fn a_cluster_refuses_the_files_and_advises_the_shell() -> Result<()> {
+    let mut cluster = Cluster::builder("init-cluster").set_on(0, "node.init_dir=init").build()?;
+    cluster.node(0).start()?;
+    assert_eq!(cluster.node(0).wait_end(READY_LIMIT)?.code(), Some(2));
+    let shell = Advice::find(&cluster.node(0).log()?, "shell")?;
+    cluster.node(0).set("node.init_dir=");
+    cluster.bring_up_all()?;
+    let file = cluster.node(0).data_dir().with_extension("cql");
+    fs::write(&file, format!("{SCHEMA}INSERT INTO app.t (k) VALUES ('tea');"))?;
+    shell.fill("FILE", file.display()).with(&[&cluster.addresses()[0].to_string()]).follow()?;
+    cluster.expect_rows("SELECT k FROM app.t", ["tea"])?;
     cluster.finish()
 }
 

@@ -1,9 +1,8 @@
 //! A seed that lost its disk has forgotten its promises, so it must not vote.
 
 use anyhow::{Result, ensure};
-use harness::Cluster;
 use harness::admin::{readiness, status};
-use harness::commands::run_on;
+use harness::{Advice, Cluster};
 
 /// The keyspace and the table that must survive.
 const DEFINITIONS: &[&str] = &[
@@ -25,8 +24,7 @@ fn an_emptied_seed_takes_no_part_until_it_is_replaced() -> Result<()> {
 
     cluster.node(0).kill()?;
     cluster.node(0).empty()?;
-    cluster.node(0).start()?;
-    cluster.wait_ready()?;
+    cluster.bring_up(0)?;
     cluster.wait_schema()?;
     let blank = status(cluster.addresses()[0])?;
     assert_eq!(blank.cluster, before.cluster, "no second cluster");
@@ -41,14 +39,12 @@ fn an_emptied_seed_takes_no_part_until_it_is_replaced() -> Result<()> {
     let refusal = cluster.node(1).client()?.refusal("CREATE TABLE app.u (k int PRIMARY KEY)")?;
     // Match only the common text: proposals to give the wiped node its share may also interfere.
     ensure!(refusal.message.contains("reads and writes of rows still work"), "{refusal:?}");
-    cluster.node(2).start()?;
-    cluster.wait_ready()?;
+    cluster.bring_up(2)?;
 
     cluster.advice(1, "seed replace")?.follow()?;
     cluster.node(2).kill()?;
     cluster.define(&["CREATE TABLE app.u (k int PRIMARY KEY)"])?;
-    cluster.node(2).start()?;
-    cluster.wait_ready()?;
+    cluster.bring_up(2)?;
     cluster.wait_settled(3)?;
     cluster.expect_rows("SELECT v FROM app.t", ["kept"])?;
     for node in cluster.addresses() {
@@ -79,8 +75,7 @@ fn after_a_forced_reform_one_seed_decides_and_returning_seeds_follow() -> Result
     ensure!(repeated.is_err(), "no member has such a store");
 
     cluster.node(1).start()?;
-    cluster.node(2).start()?;
-    cluster.wait_ready()?;
+    cluster.bring_up(2)?;
     cluster.wait_schema()?;
     cluster.node(2).client()?.run("CREATE TABLE app.v (k int PRIMARY KEY)")?;
     cluster.wait_schema()?;
@@ -107,8 +102,7 @@ fn a_cluster_of_one_whose_store_is_damaged_serves_again_by_itself() -> Result<()
     cluster.node(0).stop()?;
     let rows = cluster.node(0).data_dir().join("rows");
     std::fs::write(rows.join("CURRENT"), "MANIFEST-999999\n")?;
-    cluster.node(0).start()?;
-    cluster.wait_ready()?;
+    cluster.bring_up(0)?;
     assert_served(&mut cluster)?;
     cluster.define(&["CREATE TABLE app.u (k int PRIMARY KEY)"])?;
     cluster.node(0).client()?.run("INSERT INTO app.t (k, v) VALUES (2, 'new')")?;
@@ -133,17 +127,20 @@ fn seed_replace_says_so_if_it_cannot_remove_the_old_node() -> Result<()> {
         .nodes(3)
         .listed(&["cannot vote on cluster metadata", "seed replace"])
         .start()?;
+    cluster.define(DEFINITIONS)?;
+    cluster.node(1).client()?.run("INSERT INTO app.t (k, v) VALUES (1, 'kept')")?;
     // Removing the only replica needs `--accept-loss`.
-    cluster.define_app(1, &DEFINITIONS[1..])?;
-    let nodes = cluster.addresses();
-    let old = status(nodes[0])?.store;
+    cluster.define(&[&DEFINITIONS[0].replace("app", "lone").replace('3', "1")])?;
     cluster.node(0).kill()?;
     cluster.node(0).empty()?;
-    cluster.node(0).start()?;
-    cluster.wait_ready()?;
-    let new = status(nodes[0])?.store;
-    let outcome = run_on(nodes[0], &["seed", "replace", &old, &new])?;
+    cluster.bring_up(0)?;
+    let outcome = cluster.advice(0, "seed replace")?.run()?;
     ensure!(outcome.stderr.contains("must still remove the old node"), "{outcome:?}");
-    ensure!(!outcome.status.success() && status(nodes[0])?.acceptors.contains(&new));
+    let new = status(cluster.addresses()[0])?;
+    ensure!(!outcome.status.success() && new.acceptors.contains(&new.store));
+    ensure!(outcome.stderr.contains("use --accept-loss"), "{outcome:?}");
+    Advice::find(&outcome.stderr, "remove")?.with(&["--accept-loss"]).follow()?;
+    cluster.wait_settled(3)?;
+    cluster.expect_rows("SELECT v FROM app.t", ["kept"])?;
     cluster.finish()
 }

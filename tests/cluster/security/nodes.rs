@@ -3,6 +3,7 @@
 use std::fs;
 use std::io::{Read as _, Write as _};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream};
+use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::{Context as _, Result, ensure};
@@ -10,7 +11,7 @@ use harness::cluster::{READY_LIMIT, settle};
 use harness::cql::blob_literal;
 use harness::place::{ADMIN_PORT, CQL_PORT, INTERNODE_PORT};
 use harness::recorder::Recorder;
-use harness::{Client, Cluster, Consistency, Node, TestSecret, admin, log, place};
+use harness::{Advice, Client, Cluster, Consistency, Node, TestSecret, admin, log, place};
 use rustls::{ClientConnection, StreamOwned};
 use security::{NODE_NAME, NodeTls};
 
@@ -54,6 +55,9 @@ fn a_node_without_the_secret_learns_why_it_is_refused_and_changes_nothing() -> R
     cluster.node(0).wait_logged("it is in plain text, and this node requires TLS")?;
     ensure!(epochs_of(seed, &secret)? == before);
 
+    let id = Advice::find(&admin::readiness(cluster.addresses()[2])?.1, "secret id")?;
+    let id_of = |file: &Path| id.clone().with(&[&file.to_string_lossy()]).follow();
+    assert_ne!(id_of(secret.file())?, id_of(&directory.path().join("secret"))?);
     // A running node takes the right secret without a restart.
     fs::copy(secret.file(), directory.path().join("secret"))?;
     cluster.node(2).wait_ready(READY_LIMIT)?;
@@ -64,6 +68,8 @@ fn a_node_without_the_secret_learns_why_it_is_refused_and_changes_nothing() -> R
 fn a_node_refuses_to_start_with_a_wrong_file_or_with_flags_that_do_not_fit_its_cluster()
 -> Result<()> {
     let mut cluster = Cluster::builder("start-secured").nodes(1).start()?;
+    cluster.define_app(1, &["CREATE TABLE app.t (k int PRIMARY KEY)"])?;
+    cluster.node(0).client()?.run("INSERT INTO app.t (k) VALUES (1)")?;
     let (secret, directory) = (cluster.secret().clone(), place::scratch("short-secret")?);
     let short = directory.path().join("secret");
     let node = cluster.node(0);
@@ -72,15 +78,16 @@ fn a_node_refuses_to_start_with_a_wrong_file_or_with_flags_that_do_not_fit_its_c
     refuses_to_start(node, "cannot read the secret file")?;
     fs::write(&short, &secret.first().to_line()[..40])?;
     refuses_to_start(node, "line 1 has 40 digits instead of 64")?;
-    node.use_secret(&secret);
+    fs::write(&short, Advice::find(&node.log()?, "secret new")?.follow()?)?;
     refuses_to_start(node, "pass --insecure with the secret")?;
+    let secure = Advice::find(&node.log()?, "secure nodes")?.on(node.address());
 
+    node.use_secret(&secret);
     node.set("listen.insecure=true");
     node.start()?;
     node.wait_ready(READY_LIMIT)?;
-    let file = secret.file().display().to_string();
-    cluster.command(0, &["secure", "nodes", "--secret-file", &file])?;
-    let node = cluster.node(0);
+    secure.with(&["--secret-file", &secret.file().to_string_lossy()]).follow()?;
+    assert_eq!(node.client()?.rows("SELECT k FROM app.t")?.shown()?, ["1"]);
     node.stop()?;
     node.set("security.secret_file=");
     refuses_to_start(node, "cannot start without its secret")?;

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use harness::manual::Manual;
-use harness::{Client, Cluster, Consistency, Terminal, admin};
+use harness::{Advice, Client, Cluster, Consistency, Terminal, admin};
 
 use super::shell::User;
 
@@ -141,6 +141,9 @@ impl Operator {
                     for early in 0..NODES {
                         self.user.refused(&line(step + 1, early)?, 1, "is unchanged")?;
                     }
+                    let refusal = self.user.outcome(&line(step + 1, node + 1)?)?.stderr;
+                    let status = Advice::find(&refusal, "secure status")?.to_string();
+                    ensure!(self.user.run(&self.on(node + 1, &status))?.contains(command));
                     self.expect_next(command, &[node])?;
                 }
                 self.user.run(&line(step, node)?)?;

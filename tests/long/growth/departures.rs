@@ -7,7 +7,7 @@ use std::{fs, thread};
 use anyhow::{Result, anyhow, ensure};
 use harness::cluster::{MOVED_WITHIN, READY_LIMIT};
 use harness::python::{self, Python};
-use harness::{Cluster, Node, admin, place, wait};
+use harness::{Advice, Cluster, Node, admin, place, wait};
 use serde_json::json;
 
 /// Waits until a node has executed some of the client's writes.
@@ -52,22 +52,41 @@ fn the_python_driver_writes_no_row_twice_while_nodes_leave_and_restart() -> Resu
     cluster.finish()
 }
 
+/// Pauses two of the three seeds, and starts a node whose join must wait for them.
+fn start_joining(cluster: &mut Cluster, node: usize) -> Result<()> {
+    cluster.nodes()[1..3].iter().try_for_each(Node::pause)?;
+    cluster.node(node).start()?;
+    cluster.node(node).wait_logged("installed new cluster metadata")
+}
+
 /// As when a service is scaled down right after it was scaled up.
 #[test]
 fn a_node_that_is_stopped_during_its_join_leaves_no_member_behind() -> Result<()> {
-    let builder = Cluster::builder("brief-member").nodes(4).set_on(3, "node.leave_on_stop=2min");
-    let builder = builder.set("moves.settle=200ms");
-    let mut cluster = builder.listed(&["this node was paused"]).start_first(3)?;
+    let builder = Cluster::builder("brief-member").nodes(5).set_on(3, "node.leave_on_stop=2min");
+    let builder = builder.set("moves.settle=200ms").set_on(4, "node.leave_on_stop=100ms");
+    let mut cluster =
+        builder.listed(&["this node was paused", "before the join"]).start_first(3)?;
     cluster.define_app(3, &["CREATE TABLE app.t (k int PRIMARY KEY)"])?;
-    // The join waits for a majority of the seeds.
-    cluster.nodes()[1..3].iter().try_for_each(Node::pause)?;
-    cluster.node(3).start()?;
-    cluster.nodes()[3].wait_logged("installed new cluster metadata")?;
+    let mut client = cluster.node(0).client()?;
+    (0..20).try_for_each(|k| client.run(&format!("INSERT INTO app.t (k) VALUES ({k})")))?;
+    start_joining(&mut cluster, 3)?;
     cluster.node(3).signal("TERM")?;
     cluster.nodes()[1..3].iter().try_for_each(Node::resume)?;
     ensure!(cluster.node(3).wait_end(MOVED_WITHIN)?.success());
     let output = cluster.node(3).log()?;
     ensure!(output.contains("streaming all rows to other nodes to leave"), "{output}");
     cluster.wait_settled(3)?;
+
+    start_joining(&mut cluster, 4)?;
+    cluster.node(4).stop()?;
+    cluster.nodes()[1..3].iter().try_for_each(Node::resume)?;
+    // Node 4 has warned that its join may still be chosen. A second start makes sure of that.
+    let advice = Advice::find(&cluster.node(4).log()?, "remove")?.on(cluster.addresses()[0]);
+    cluster.node(4).set("moves.settle=1h");
+    cluster.bring_up(4)?;
+    cluster.take_down(4)?;
+    advice.with(&[&cluster.addresses()[4].to_string()]).follow()?;
+    cluster.wait_settled(3)?;
+    cluster.expect_rows("SELECT k FROM app.t", 0..20)?;
     cluster.finish()
 }

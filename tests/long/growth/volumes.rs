@@ -131,9 +131,7 @@ fn a_node_that_is_ready_without_a_recorded_name_warns() -> Result<()> {
     assert_eq!(log.matches(UNRECORDED).count(), 1);
 
     cluster.node(2).start()?;
-    wait::until("the name to be recorded", MOVED_WITHIN, || {
-        Ok(cluster.node(0).log()?.contains("name in the metadata").then_some(()))
-    })?;
+    cluster.node(0).wait_logged("name in the metadata")?;
     cluster.finish()
 }
 
@@ -282,6 +280,22 @@ fn a_volume_that_returns_leaves_no_standby_behind() -> Result<()> {
 }
 
 #[test]
+fn a_successor_that_has_joined_is_removed_after_the_volume_returns() -> Result<()> {
+    let mut cluster = start("volume-joined", "join")?;
+    unmount(cluster.node(2))?;
+    cluster.node(2).set("moves.settle=1h");
+    cluster.bring_up(2)?;
+    cluster.advice(0, "remove")?.follow()?;
+    cluster.node(2).stop()?;
+    cluster.node(2).go_back()?;
+    cluster.node(2).set("moves.settle=200ms");
+    cluster.node(2).start()?;
+    cluster.advice(0, "stay")?.follow()?;
+    cluster.advice(0, "remove")?.follow()?;
+    finish(cluster)
+}
+
+#[test]
 fn without_recorded_names_replace_waits_and_join_warns() -> Result<()> {
     let mut cluster = start("volume-unnamed", "join")?;
     let addresses = cluster.addresses();
@@ -291,12 +305,8 @@ fn without_recorded_names_replace_waits_and_join_warns() -> Result<()> {
     })?;
     let old = lose_volume(&mut cluster, 2)?;
     cluster.node(2).replace_address(addresses[3]);
-    cluster.node(2).start()?;
-    cluster.wait_ready()?;
-    settle("the warning", || {
-        ensure!(cluster.node(2).log()?.contains("joined as an additional member"));
-        Ok(())
-    })?;
+    cluster.bring_up(2)?;
+    cluster.node(2).wait_logged("joined as an additional member")?;
     cluster.node(2).stop()?;
     cluster.node(2).set("node.on_empty_disk=replace");
     cluster.node(2).start()?;

@@ -2,7 +2,7 @@
 
 use anyhow::{Result, ensure};
 use harness::cassandra::Cassandra;
-use harness::{Client, Cluster, place};
+use harness::{Advice, Client, Cluster, place};
 
 use super::{Importer, ensure_says};
 
@@ -183,7 +183,10 @@ fn a_table_is_copied_inside_a_cluster_with_its_types_indexes_and_options() -> Re
     import(&cluster, "--table shop.users --into shop.typed", 1, &["column id is bigint"])?;
     let differs = ["already has a different type other.\"Zip\": its fields are (code int,"];
     import(&cluster, "--table shop.\"Orders\" --into other.t", 1, &differs)?;
-    import(&cluster, &format!("{copy} --roles"), 1, &["--roles needs a secured cluster"])?;
+    let refusal =
+        Importer::new(cluster.addresses()[0])?.exit_with(1, &format!("{copy} --roles"))?;
+    ensure_says(&refusal.stderr, "--roles needs a secured cluster")?;
+    ensure_says(&Advice::find(&refusal.stderr, "secure")?.follow()?, "starling secure nodes")?;
     cluster.finish()
 }
 
