@@ -73,7 +73,7 @@ fn a_node_moves_and_its_old_machine_stays_out_until_the_operator_decides() -> Re
 
     cluster.node(2).start()?;
     expect_exit(cluster.node(2), "starling clone")?;
-    let usage = Advice::find(&cluster.node(2).log()?, "clone")?.run()?.stderr;
+    let usage = Advice::find(&cluster.node(2).log()?, "clone")?.follow()?;
     ensure!(usage.contains("starling clone plan"), usage);
     let moved = admin::status(cluster.addresses()[SPARE])?;
     ensure!(moved.acceptors.contains(&moved.store), "the moved node has lost its vote");

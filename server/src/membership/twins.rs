@@ -64,8 +64,8 @@ impl Membership {
         let Some(entry) = self.find_twin(snapshot).await else { return Ok(()) };
         let reason = format!(
             "this data directory is a copy: the node at {} was running with the same host id. To \
-             use the copy as another cluster, run `starling clone`. To let it replace that node, \
-             stop that node for good, and run `starling rolled-back DIR` on this directory",
+             use the copy as another cluster, see `starling clone --help`. To let it replace that \
+             node, stop that node for good, and run `starling rolled-back DIR` on this directory",
             entry.internode
         );
         Err(self.mark(snapshot, reason).await)

@@ -87,7 +87,8 @@ impl Departure {
             if self.clock.now() >= deadline {
                 tracing::warn!(
                     "stopping before the join has finished: if `starling status` lists this node, \
-                     run `starling remove` for it"
+                     run `starling remove {}`",
+                    self.cluster.me()
                 );
                 return false;
             }

@@ -85,7 +85,7 @@ fn a_node_that_is_stopped_during_its_join_leaves_no_member_behind() -> Result<()
     cluster.node(4).set("moves.settle=1h");
     cluster.bring_up(4)?;
     cluster.take_down(4)?;
-    advice.with(&[&cluster.addresses()[4].to_string()]).follow()?;
+    advice.follow()?;
     cluster.wait_settled(3)?;
     cluster.expect_rows("SELECT k FROM app.t", 0..20)?;
     cluster.finish()
