@@ -126,6 +126,8 @@ fn blocked(failure: &ProposeFailure, snapshot: &Snapshot, member: &Member) -> Ph
             "most seeds must vote: check that they run, and that cluster.seeds has their current \
              addresses (see {SEEDS_PAGE}): {why}"
         ),
+        // The queue is full or the node is stopping. Neither needs an operator.
+        ProposeFailure::Overloaded => return AGAIN,
         other => other.to_string(),
     };
     Phase::Registering { obstacle: Some(obstacle) }
