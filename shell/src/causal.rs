@@ -23,14 +23,12 @@
 //! [`observe`] extracts the contexts from their results. This module does no I/O.
 
 mod observe;
-mod recent;
 mod rewrite;
 mod split;
 
 use bytes::Bytes;
 use driver::KeyColumn;
-
-use recent::LruMap;
+use lru::LruCache;
 
 pub(crate) use observe::{Read, Seen};
 pub(crate) use rewrite::{
@@ -51,7 +49,7 @@ pub(crate) struct SiblingsTable {
 }
 
 /// The full name of a table.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct TableName {
     pub(crate) keyspace: String,
     pub(crate) table: String,
@@ -59,7 +57,7 @@ pub(crate) struct TableName {
 
 /// Identifies a row by its table and serialized primary key. For static columns, the key is the
 /// partition key.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct RowName {
     pub(crate) table: TableName,
     key: Vec<Bytes>,
@@ -71,9 +69,11 @@ pub(crate) const CONTEXTS_MAX: usize = 10_000;
 /// The contexts of the most recently shown or written rows.
 #[derive(Debug)]
 pub(crate) struct Contexts {
-    known: LruMap<RowName, Seen>,
+    /// The limit of both maps. They allocate as they grow, because the user may set any limit.
+    max: usize,
+    known: LruCache<RowName, Seen>,
     /// Rows whose contexts were evicted.
-    forgotten: LruMap<RowName, ()>,
+    forgotten: LruCache<RowName, ()>,
 }
 
 /// The result of looking up a row's context.
@@ -90,12 +90,12 @@ pub(crate) enum Recall {
 impl Contexts {
     /// Creates an empty cache for at most `max` contexts.
     pub(crate) fn new(max: usize) -> Self {
-        Self { known: LruMap::new(max), forgotten: LruMap::new(max) }
+        Self { max, known: LruCache::unbounded(), forgotten: LruCache::unbounded() }
     }
 
     /// Returns the capacity in rows.
     pub(crate) fn max(&self) -> usize {
-        self.known.max()
+        self.max
     }
 
     /// Looks up the context of a row.
@@ -109,16 +109,22 @@ impl Contexts {
 
     /// Stores the latest context of a row.
     pub(crate) fn remember(&mut self, row: RowName, seen: Seen) {
-        self.forgotten.remove(&row);
-        if let Some((oldest, _)) = self.known.put(row, seen) {
+        self.forgotten.pop(&row);
+        self.known.put(row, seen);
+        if self.known.len() > self.max
+            && let Some((oldest, _)) = self.known.pop_lru()
+        {
             self.forgotten.put(oldest, ());
+        }
+        if self.forgotten.len() > self.max {
+            self.forgotten.pop_lru();
         }
     }
 
     /// Discards the context of a row because it must no longer be sent.
     pub(crate) fn forget(&mut self, row: &RowName) {
-        self.known.remove(row);
-        self.forgotten.remove(row);
+        self.known.pop(row);
+        self.forgotten.pop(row);
     }
 
     /// Like [`Self::forget`], for several rows.

@@ -1,8 +1,8 @@
 //! A bounded LRU map from each row that a session has touched to its latest causal context.
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use lru::LruCache;
 use tokio::sync::OwnedMutexGuard;
 
 use super::token::{Seen, Token};
@@ -34,17 +34,15 @@ pub(crate) struct Memory(Mutex<Rows>);
 #[derive(Debug)]
 struct Rows {
     count_max: usize,
-    slots: BTreeMap<RowName, (u64, Arc<Slot>)>,
-    /// The rows, ordered by last use.
-    by_use: BTreeMap<u64, RowName>,
-    uses: u64,
+    /// Unbounded, because its own eviction would also drop rows that are in use.
+    slots: LruCache<RowName, Arc<Slot>>,
     forgotten: u64,
 }
 
 impl Memory {
     pub(crate) fn new(rows_max: usize) -> Self {
-        let (slots, by_use) = (BTreeMap::new(), BTreeMap::new());
-        Self(Mutex::new(Rows { count_max: rows_max.max(1), slots, by_use, uses: 0, forgotten: 0 }))
+        let slots = LruCache::unbounded();
+        Self(Mutex::new(Rows { count_max: rows_max.max(1), slots, forgotten: 0 }))
     }
 
     /// Locks the row, waiting for any other request of this session that holds it.
@@ -71,8 +69,7 @@ impl Memory {
     /// Exports all contexts, most recently used last. Requests in flight are not included.
     pub(super) fn token(&self) -> Token {
         let rows = self.rows();
-        let seen = rows.by_use.values().filter_map(|name| {
-            let (_, slot) = rows.slots.get(name)?;
+        let seen = rows.slots.iter().rev().filter_map(|(name, slot)| {
             let context = slot.seen().clone();
             let (table, key) = name.clone();
             (!context.is_nothing()).then_some(Seen { table, key, context })
@@ -85,9 +82,7 @@ impl Memory {
     }
 
     pub(super) fn clear(&self) {
-        let mut rows = self.rows();
-        rows.slots.clear();
-        rows.by_use.clear();
+        self.rows().slots.clear();
     }
 
     fn rows(&self) -> MutexGuard<'_, Rows> {
@@ -98,13 +93,7 @@ impl Memory {
 impl Rows {
     /// Returns the slot of a row and marks it as most recently used.
     fn slot(&mut self, name: RowName) -> Arc<Slot> {
-        self.uses += 1;
-        let uses = self.uses;
-        let (last, slot) = self.slots.entry(name.clone()).or_default();
-        self.by_use.remove(last);
-        *last = uses;
-        let slot = Arc::clone(slot);
-        self.by_use.insert(uses, name);
+        let slot = Arc::clone(self.slots.get_or_insert(name, Arc::default));
         self.shrink();
         slot
     }
@@ -112,19 +101,11 @@ impl Rows {
     /// Evicts least recently used rows down to the limit. Rows in use are never evicted.
     fn shrink(&mut self) {
         let excess = self.slots.len().saturating_sub(self.count_max);
-        if excess == 0 {
-            return;
-        }
-        let is_idle = |name: &RowName| {
-            self.slots.get(name).is_some_and(|(_, slot)| Arc::strong_count(slot) == 1)
-        };
-        let idle = self.by_use.iter().filter(|(_, name)| is_idle(name));
-        let least: Vec<u64> = idle.map(|(uses, _)| *uses).take(excess).collect();
-        for uses in least {
-            if let Some(name) = self.by_use.remove(&uses) {
-                self.slots.remove(&name);
-                self.forgotten += 1;
-            }
+        let idle = self.slots.iter().rev().filter(|(_, slot)| Arc::strong_count(slot) == 1);
+        let oldest: Vec<RowName> = idle.take(excess).map(|(name, _)| name.clone()).collect();
+        for name in oldest {
+            self.slots.pop(&name);
+            self.forgotten += 1;
         }
     }
 }

@@ -10,7 +10,7 @@ use crate::values::{Cell, Values};
 pub(super) type Cells = Vec<Option<Bytes>>;
 
 /// The bytes of the columns of a primary key.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct KeyCells(pub(crate) Vec<Bytes>);
 
 /// Serializes a value in the order of these columns.
