@@ -2,7 +2,6 @@
 //! memory for a merely declared length.
 
 mod frames;
-mod language;
 mod protocol;
 mod statements;
 

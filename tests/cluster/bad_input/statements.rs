@@ -1,12 +1,13 @@
 //! Invalid statements: each gets an exact error code and a message that names the problem.
 //!
-//! The unit tests of the parser and the planner have further cases, which are not repeated here.
+//! The unit tests of the parser and the planner and the scripts in `tests/sql` have further cases,
+//! which are not repeated here.
 
 use anyhow::{Result, ensure};
 use harness::cql::code::{CONFIG, EXISTS, INVALID, SYNTAX, UNAUTHORIZED};
 use harness::{Consistency, Reply};
 
-use super::{language, one_node};
+use super::one_node;
 
 /// Statement, code, phrase.
 const CASES: &[(&str, i32, &str)] = &[
@@ -23,33 +24,11 @@ const CASES: &[(&str, i32, &str)] = &[
     ("CREATE TABLE app.x (k int PRIMARY KEY", SYNTAX, "expected"),
     ("SELECT * FROM app.notes WHERE note_id = 0xZZ", SYNTAX, "line 1:"),
     ("SELECT \u{1} FROM app.notes", SYNTAX, "line 1:8"),
-    // Unknown keyspaces, tables, columns and functions.
-    ("SELECT * FROM app.nosuch", INVALID, "nosuch"),
+    // A missing keyspace, and a missing value.
     ("SELECT * FROM notes", INVALID, "keyspace"),
-    ("DROP TABLE app.nosuch", INVALID, "nosuch"),
-    ("DROP KEYSPACE nosuch", INVALID, "nosuch"),
-    ("USE nosuch", INVALID, "nosuch"),
-    ("CREATE TABLE nosuch.x (k int PRIMARY KEY)", INVALID, "nosuch"),
-    // Missing or invalid primary keys.
-    ("INSERT INTO app.notes (note_id) VALUES (null)", INVALID, "note_id"),
     ("SELECT * FROM app.notes WHERE note_id = ?", INVALID, "bind"),
-    // Values of the wrong type.
-    ("INSERT INTO app.notes (note_id) VALUES ('one')", INVALID, "note_id"),
-    ("INSERT INTO app.notes (note_id) VALUES (99999999999)", INVALID, "note_id"),
-    ("INSERT INTO app.notes (note_id, tags) VALUES (1, 'x')", INVALID, "tags"),
-    ("INSERT INTO app.notes (note_id) VALUES (1) USING TIMESTAMP 5", INVALID, "TIMESTAMP"),
     // Invalid table and keyspace definitions.
     ("CREATE TABLE app.notes (k int PRIMARY KEY)", EXISTS, "notes"),
-    (
-        "CREATE KEYSPACE app WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}",
-        EXISTS,
-        "app",
-    ),
-    (
-        "CREATE KEYSPACE x WITH replication = {'class': 'NetworkTopologyStrategy', 'nosuch': 1}",
-        CONFIG,
-        "nosuch",
-    ),
     (
         "ALTER KEYSPACE app WITH replication = {'class': 'NetworkTopologyStrategy', 'nosuch': 1}",
         CONFIG,
@@ -61,14 +40,9 @@ const CASES: &[(&str, i32, &str)] = &[
     ("CREATE INDEX ON app.notes (note_id)", INVALID, "only partition key column"),
     // Cassandra features that Starling does not support yet.
     ("CREATE TRIGGER w ON app.notes USING 'a'", INVALID, "TRIGGER"),
-    ("SELECT * FROM app.notes WHERE body != 'x'", INVALID, "ALLOW FILTERING"),
-    ("TRUNCATE app.nosuch", INVALID, "doesn't exist"),
-    ("ALTER TABLE app.nosuch ADD c int", INVALID, "doesn't exist"),
-    ("ALTER TABLE app.notes ADD body int", INVALID, "already exists"),
-    ("ALTER TABLE app.notes DROP nosuch", INVALID, "not found"),
-    ("ALTER TABLE app.notes RENAME body TO text", INVALID, "non PRIMARY KEY"),
     // Changes to system keyspaces.
     ("INSERT INTO system.local (key) VALUES ('mine')", UNAUTHORIZED, "system"),
+    ("BEGIN BATCH INSERT INTO system.local (key) VALUES ('x') APPLY BATCH", UNAUTHORIZED, "system"),
 ];
 
 /// Statement, level, code, phrase.
@@ -92,9 +66,7 @@ const LEVELS: &[(&str, Consistency, i32, &str)] = &[
 #[test]
 fn each_bad_statement_gets_its_error_code_and_a_clear_message() -> Result<()> {
     let (cluster, mut client) = one_node("statements")?;
-    cluster.define(language::TABLES)?;
-    let cases = CASES.iter().chain(language::CASES);
-    let at_one = cases.clone().map(|(text, code, phrase)| (text, Consistency::One, code, phrase));
+    let at_one = CASES.iter().map(|(text, code, phrase)| (text, Consistency::One, code, phrase));
     let at_level = LEVELS.iter().map(|(text, level, code, phrase)| (text, *level, code, phrase));
     let mut wrong = Vec::new();
     for (text, level, code, phrase) in at_one.chain(at_level) {
@@ -106,7 +78,6 @@ fn each_bad_statement_gets_its_error_code_and_a_clear_message() -> Result<()> {
         }
     }
     ensure!(wrong.is_empty(), "{} wrong answers:\n{}", wrong.len(), wrong.join("\n"));
-    ensure!(cases.count() >= 100, "fewer cases than expected");
     assert_eq!(client.rows("SELECT body FROM app.notes WHERE note_id = 1")?.count(), 0);
     cluster.finish()
 }

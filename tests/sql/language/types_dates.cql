@@ -33,6 +33,8 @@ INSERT INTO d (k, d) VALUES (13, '01/02/2024');
 --! 2200 Invalid value for d: '01/02/2024' is not a date; write 1815-12-10
 INSERT INTO d (k, d) VALUES (13, '2024-01-01 00:00:00');
 --! 2200 Invalid value for d: '2024-01-01 00:00:00' is not a date; write 1815-12-10
+INSERT INTO d (k, d) VALUES (13, '-9999999-01-01');
+--! 2200 Invalid value for d
 INSERT INTO d (k, d) VALUES (13, -1);
 --! 2200 Invalid value for d: -1 is out of the range of date
 INSERT INTO d (k, d) VALUES (13, 4294967296);

@@ -181,79 +181,12 @@ fn replication_is_read_as_cassandra_reads_it() {
     }
 }
 
-/// Invalid definitions, with the error code and a fragment of the message.
+/// Invalid definitions, with the error code and a fragment of the message. `tests/sql` has more.
 const CASES: &[(&str, ErrorCode, &str)] = &[
-    ("CREATE TABLE x (a int, b int)", ErrorCode::Invalid, "No PRIMARY KEY specified for table 'x'"),
-    (
-        "CREATE TABLE x (a int, a text, PRIMARY KEY (a))",
-        ErrorCode::Invalid,
-        "Duplicate column 'a' declaration",
-    ),
-    (
-        "CREATE TABLE x (a int, PRIMARY KEY (b))",
-        ErrorCode::Invalid,
-        "Unknown column 'b' referenced in PRIMARY KEY",
-    ),
-    (
-        "CREATE TABLE x (a int, PRIMARY KEY (a, a))",
-        ErrorCode::Invalid,
-        "Duplicate column 'a' in PRIMARY KEY",
-    ),
-    (
-        "CREATE TABLE x (a set<text> PRIMARY KEY)",
-        ErrorCode::Invalid,
-        "Invalid non-frozen collection type set<text> for PRIMARY KEY column 'a'",
-    ),
-    ("CREATE TABLE x (a frob PRIMARY KEY)", ErrorCode::Invalid, "Unknown type app.frob"),
-    (
-        "CREATE TABLE x (a counter PRIMARY KEY, b counter)",
-        ErrorCode::Invalid,
-        "counter type is not supported for PRIMARY KEY column 'a'",
-    ),
-    (
-        "CREATE TABLE x (a duration PRIMARY KEY)",
-        ErrorCode::Invalid,
-        "duration type is not supported for PRIMARY KEY column 'a'",
-    ),
-    (
-        "CREATE TABLE x (a list<set<int>>, k int PRIMARY KEY)",
-        ErrorCode::Invalid,
-        "Non-frozen collections are not allowed inside collections: list<set<int>>",
-    ),
-    (
-        "CREATE TABLE x (a int STATIC, k int PRIMARY KEY)",
-        ErrorCode::Invalid,
-        "if the table has at least one clustering column",
-    ),
-    (
-        "CREATE TABLE x (k int PRIMARY KEY) WITH COMPACT STORAGE",
-        ErrorCode::Invalid,
-        "No definition found that is not part of the PRIMARY KEY",
-    ),
-    (
-        "CREATE TABLE x (k int PRIMARY KEY) WITH CLUSTERING ORDER BY (k ASC)",
-        ErrorCode::Invalid,
-        "Only clustering key columns can be defined in CLUSTERING ORDER directive: [k] are not",
-    ),
-    (
-        "CREATE TABLE x (k int, c int, d int, PRIMARY KEY (k, c, d)) WITH CLUSTERING ORDER BY (d ASC, c ASC)",
-        ErrorCode::Invalid,
-        "must match that of the clustering columns (c must appear before d)",
-    ),
-    (
-        "CREATE TABLE x (k int, c int, d int, PRIMARY KEY (k, c, d)) WITH CLUSTERING ORDER BY (d ASC)",
-        ErrorCode::Invalid,
-        "Missing CLUSTERING ORDER for column c",
-    ),
     (
         "CREATE TABLE x (k int, c int, PRIMARY KEY (k, c)) WITH CLUSTERING ORDER BY (c ASC, c DESC)",
         ErrorCode::Invalid,
         "Duplicate column 'c' in CLUSTERING ORDER BY clause",
-    ),
-    (
-        "CREATE TABLE x (k int PRIMARY KEY, c int PRIMARY KEY)",
-        ErrorCode::Invalid,
-        "Multiple PRIMARY KEY specified for table 'x'",
     ),
     (
         "CREATE TABLE x (k int PRIMARY KEY) WITH frob = 1",
@@ -300,36 +233,10 @@ const CASES: &[(&str, ErrorCode, &str)] = &[
         ErrorCode::Syntax,
         "Invalid boolean value often for 'sloppy_quorum'",
     ),
-    ("CREATE TABLE \"a-b\" (k int PRIMARY KEY)", ErrorCode::Config, "Table name must not be empty"),
     (
         "CREATE KEYSPACE a23456789012345678901234567890123456789012345678x WITH replication = {'class': 'SimpleStrategy'}",
         ErrorCode::Invalid,
         "must not be more than 48 characters long (got 49 characters",
-    ),
-    (
-        "CREATE KEYSPACE \"a.b\" WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}",
-        ErrorCode::Invalid,
-        "Keyspace name must not be empty",
-    ),
-    (
-        "CREATE KEYSPACE x WITH replication = {'replication_factor': 1}",
-        ErrorCode::Config,
-        "Missing replication strategy class",
-    ),
-    (
-        "CREATE KEYSPACE x WITH replication = {'class': 'NoSuch'}",
-        ErrorCode::Config,
-        "Unable to find replication strategy class 'NoSuch'",
-    ),
-    (
-        "CREATE KEYSPACE x WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 'many'}",
-        ErrorCode::Config,
-        "found many",
-    ),
-    (
-        "CREATE KEYSPACE x WITH replication = {'class': 'SimpleStrategy', 'replication_factor': -1}",
-        ErrorCode::Config,
-        "found -1",
     ),
     (
         "CREATE KEYSPACE x WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 256}",
@@ -342,11 +249,6 @@ const CASES: &[(&str, ErrorCode, &str)] = &[
         "must be positive",
     ),
     (
-        "CREATE KEYSPACE x WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1, 'dc1': 1}",
-        ErrorCode::Config,
-        "Unrecognized strategy option {dc1} passed to SimpleStrategy",
-    ),
-    (
         "CREATE KEYSPACE x WITH replication = {'class': 'NetworkTopologyStrategy', 'dc1': 0}",
         ErrorCode::Config,
         "must be positive",
@@ -356,7 +258,6 @@ const CASES: &[(&str, ErrorCode, &str)] = &[
         ErrorCode::Syntax,
         "'replication'. It should be a map",
     ),
-    ("CREATE KEYSPACE x WITH frob = 1", ErrorCode::Syntax, "Unknown property 'frob'"),
     ("ALTER KEYSPACE app WITH sloppy_quorum = 'x'", ErrorCode::Syntax, "Invalid boolean value x"),
     ("ALTER KEYSPACE app WITH durable_writes = 5", ErrorCode::Syntax, "Invalid boolean value 5"),
 ];
@@ -466,17 +367,9 @@ fn truncate_names_its_table() {
 fn alterations_that_would_change_stored_rows_are_refused_by_name() {
     let fixture = Fixture::new();
     for (text, code, words) in [
-        (
-            "ALTER TABLE t ALTER v TYPE blob",
-            ErrorCode::Invalid,
-            "Altering column types is no longer supported",
-        ),
-        ("ALTER TABLE t DROP COMPACT STORAGE", ErrorCode::Invalid, "without COMPACT STORAGE"),
         ("ALTER TABLE t ADD a int STATIC", ErrorCode::Invalid, "Static columns are only useful"),
-        ("ALTER TABLE t ADD a nosuch", ErrorCode::Invalid, "Unknown type app.nosuch"),
         ("ALTER TABLE t ADD \"\"\"\" int, a empty", ErrorCode::Invalid, "type empty"),
         ("ALTER TABLE t WITH conflict = 'siblings'", ErrorCode::Config, "fixed when a table is"),
-        ("ALTER TABLE t WITH nosuch = 1", ErrorCode::Syntax, "Unknown property 'nosuch'"),
         (
             "ALTER TABLE t WITH id = 5a1c395e-b41f-11e5-9f22-ba0be0483c18",
             ErrorCode::Config,

@@ -1,11 +1,11 @@
-//! Statements that are rejected without any bound values.
+//! Statements that are rejected without any bound values. The scripts in `tests/sql` have further
+//! cases, which are not repeated here.
 
 use wire::ErrorCode;
 
 /// The statement, the error code and a fragment of the message.
 pub(super) const CASES: &[(&str, ErrorCode, &str)] = &[
     // Names.
-    ("SELECT v FROM nosuch WHERE k = 1", ErrorCode::Invalid, "unconfigured table nosuch"),
     ("SELECT v FROM nosuch.t WHERE k = 1", ErrorCode::Invalid, "keyspace nosuch does not exist"),
     (
         "SELECT * FROM system_schema.scylla_tables",
@@ -15,26 +15,8 @@ pub(super) const CASES: &[(&str, ErrorCode, &str)] = &[
     ("SELECT * FROM system_schema.scylla_keyspaces", ErrorCode::Invalid, "unconfigured table"),
     ("SELECT * FROM system.schema_keyspaces LIMIT 1", ErrorCode::Invalid, "unconfigured table"),
     ("SELECT * FROM system_auth.roles", ErrorCode::Invalid, "unconfigured table roles"),
-    (
-        "SELECT nosuch FROM t WHERE k = 1",
-        ErrorCode::Invalid,
-        "Undefined column name nosuch in table app.t",
-    ),
-    ("SELECT v FROM t WHERE nosuch = 1", ErrorCode::Invalid, "nosuch"),
-    ("INSERT INTO t (k, nosuch) VALUES (1, 1)", ErrorCode::Invalid, "nosuch"),
-    ("UPDATE t SET nosuch = 1 WHERE k = 1", ErrorCode::Invalid, "nosuch"),
-    ("DELETE nosuch FROM t WHERE k = 1", ErrorCode::Invalid, "nosuch"),
     ("SELECT nosuch FROM system.local", ErrorCode::Invalid, "nosuch"),
-    ("SELECT v FROM t WHERE k = 1 ORDER BY nosuch", ErrorCode::Invalid, "nosuch"),
-    ("USE nosuch", ErrorCode::Invalid, "Keyspace 'nosuch' does not exist"),
-    ("SELECT frob(v) FROM t WHERE k = 1", ErrorCode::Invalid, "Unknown function 'frob'"),
     ("SELECT app.ttl(v) FROM t WHERE k = 1", ErrorCode::Invalid, "Unknown function"),
-    ("SELECT mask_replace(k, 'x') FROM t WHERE k = 1", ErrorCode::Invalid, "a text is not an int"),
-    (
-        "INSERT INTO t (k, v) VALUES (1, max('x'))",
-        ErrorCode::Invalid,
-        "max() outside a list of selections is not allowed",
-    ),
     // System keyspaces.
     (
         "INSERT INTO system.local (key) VALUES ('x')",
@@ -57,23 +39,6 @@ pub(super) const CASES: &[(&str, ErrorCode, &str)] = &[
         "system_auth",
     ),
     // Keys.
-    ("SELECT v FROM pairs WHERE a = 'x'", ErrorCode::Invalid, "use ALLOW FILTERING"),
-    ("SELECT v FROM lines WHERE c = 1", ErrorCode::Invalid, "use ALLOW FILTERING"),
-    (
-        "SELECT v FROM lines WHERE p = 1 AND d = 'x'",
-        ErrorCode::Invalid,
-        "\"d\" cannot be restricted as preceding column \"c\"",
-    ),
-    (
-        "SELECT v FROM lines WHERE p = 1 AND c > 1 AND d = 'x'",
-        ErrorCode::Invalid,
-        "\"d\" cannot be restricted",
-    ),
-    (
-        "SELECT v FROM lines WHERE p = 1 AND c = 1 AND c = 2",
-        ErrorCode::Invalid,
-        "c cannot be restricted by more than one relation",
-    ),
     (
         "SELECT v FROM lines WHERE p = 1 AND c > 1 AND c >= 2",
         ErrorCode::Invalid,
@@ -92,21 +57,10 @@ pub(super) const CASES: &[(&str, ErrorCode, &str)] = &[
     ("SELECT v FROM t WHERE k > 1", ErrorCode::Invalid, "use ALLOW FILTERING"),
     ("SELECT v FROM t WHERE k != 1", ErrorCode::Invalid, "use ALLOW FILTERING"),
     ("SELECT v FROM t WHERE k = null", ErrorCode::Invalid, "Invalid null value for k"),
-    ("SELECT text FROM things WHERE id = ''", ErrorCode::Invalid, "Key may not be empty"),
     (
         "SELECT v FROM t WHERE k = 'one'",
         ErrorCode::Invalid,
         "Invalid STRING constant (one) for \"k\" of type int: a text is not an int",
-    ),
-    (
-        "INSERT INTO t (v) VALUES ('x')",
-        ErrorCode::Invalid,
-        "Some partition key parts are missing: k",
-    ),
-    (
-        "INSERT INTO lines (p, d) VALUES (1, 'x')",
-        ErrorCode::Invalid,
-        "Some clustering keys are missing: c",
     ),
     (
         "INSERT INTO lines (p) VALUES (1)",
@@ -114,29 +68,9 @@ pub(super) const CASES: &[(&str, ErrorCode, &str)] = &[
         "Some clustering keys are missing: c, d",
     ),
     (
-        "INSERT INTO lines (p, c, d) VALUES (1, null, 'x')",
-        ErrorCode::Invalid,
-        "Invalid null value for c",
-    ),
-    (
-        "UPDATE lines SET v = 'x' WHERE p = 1 AND c = 1",
-        ErrorCode::Invalid,
-        "Some clustering keys are missing: d",
-    ),
-    (
-        "UPDATE lines SET v = 'x' WHERE p = 1 AND c = 1 AND d > 'x'",
-        ErrorCode::Invalid,
-        "missing: d",
-    ),
-    (
         "UPDATE t SET v = 'x' WHERE k = 1 AND w = 2",
         ErrorCode::Invalid,
         "Non PRIMARY KEY columns found in where clause: w",
-    ),
-    (
-        "DELETE v FROM lines WHERE p = 1",
-        ErrorCode::Invalid,
-        "Some clustering keys are missing: c, d",
     ),
     (
         "DELETE FROM lines WHERE c = 1",
@@ -149,30 +83,8 @@ pub(super) const CASES: &[(&str, ErrorCode, &str)] = &[
         ErrorCode::Invalid,
         "Multiple definitions found for column k",
     ),
-    ("INSERT INTO t (k, v) VALUES (1)", ErrorCode::Invalid, "Unmatched column names/values"),
-    (
-        "UPDATE t SET v = 'x', v = 'y' WHERE k = 1",
-        ErrorCode::Invalid,
-        "Multiple definitions found for column v",
-    ),
-    ("UPDATE t SET k = 2 WHERE k = 1", ErrorCode::Invalid, "PRIMARY KEY part k found in SET part"),
     ("DELETE k FROM t WHERE k = 1", ErrorCode::Invalid, "Invalid identifier k for deletion"),
-    (
-        "UPDATE t SET w = w + 1 WHERE k = 1",
-        ErrorCode::Invalid,
-        "Invalid operation (w = w + …) for column w of type int",
-    ),
     ("UPDATE t SET w = w - 1 WHERE k = 1", ErrorCode::Invalid, "Invalid operation (w = w - …)"),
-    (
-        "UPDATE t SET tags = {'a'} + tags WHERE k = 1",
-        ErrorCode::Invalid,
-        "Invalid operation (tags = … + tags)",
-    ),
-    (
-        "UPDATE t SET tags['a'] = 'b' WHERE k = 1",
-        ErrorCode::Invalid,
-        "Invalid operation (tags[…] = …) for column tags of type set<text>",
-    ),
     (
         "DELETE v['a'] FROM t WHERE k = 1",
         ErrorCode::Invalid,
@@ -183,40 +95,13 @@ pub(super) const CASES: &[(&str, ErrorCode, &str)] = &[
         ErrorCode::Invalid,
         "Multiple definitions found for column tags",
     ),
+    ("UPDATE bags SET m = m + {'a'} WHERE k = 1", ErrorCode::Invalid, "a set is not a map"),
+    ("UPDATE bags SET l['a'] = 'b' WHERE k = 1", ErrorCode::Invalid, "idx(l)"),
     ("UPDATE t SET v.f = 'b' WHERE k = 1", ErrorCode::Invalid, "Invalid operation (v.f = …)"),
-    (
-        "SELECT writetime(k) FROM t WHERE k = 1",
-        ErrorCode::Invalid,
-        "writetime on PRIMARY KEY part k",
-    ),
-    ("SELECT ttl(k) FROM t WHERE k = 1", ErrorCode::Invalid, "ttl on PRIMARY KEY part k"),
     ("SELECT ttl(v, w) FROM t WHERE k = 1", ErrorCode::Invalid, "ttl() takes one column"),
-    (
-        "SELECT token(a) FROM pairs WHERE a = 'x' AND b = 0x",
-        ErrorCode::Invalid,
-        "token() takes a partition key, which is (text, blob)",
-    ),
     ("SELECT token(b, a) FROM pairs WHERE a = 'x' AND b = 0x", ErrorCode::Invalid, "token() takes"),
     ("SELECT context(k) FROM t WHERE k = 1", ErrorCode::Invalid, "context() takes nothing"),
     // Values.
-    ("INSERT INTO t (k) VALUES (99999999999)", ErrorCode::Invalid, "out of the range of int"),
-    (
-        "INSERT INTO t (k, v) VALUES (1, 2)",
-        ErrorCode::Invalid,
-        "Invalid INTEGER constant (2) for \"v\" of type text: an integer is not a text",
-    ),
-    ("INSERT INTO t (k, tags) VALUES (1, {'a', 2})", ErrorCode::Invalid, "value(tags)"),
-    (
-        "INSERT INTO t (k, tags) VALUES (1, {'a', null})",
-        ErrorCode::Invalid,
-        "Invalid null value for value(tags)",
-    ),
-    ("INSERT INTO t (k, tags) VALUES (1, ['a'])", ErrorCode::Invalid, "a list is not a set<text>"),
-    (
-        "INSERT INTO t (k, w) VALUES (1, (text) 'x')",
-        ErrorCode::Invalid,
-        "a value of another type is not an int",
-    ),
     (
         "INSERT INTO things (id, int) VALUES ('x', uuid())",
         ErrorCode::Invalid,
@@ -224,19 +109,9 @@ pub(super) const CASES: &[(&str, ErrorCode, &str)] = &[
     ),
     // Attributes.
     (
-        "INSERT INTO t (k) VALUES (1) USING TTL -1",
-        ErrorCode::Invalid,
-        "A TTL must be greater or equal to 0, but was -1",
-    ),
-    (
         "INSERT INTO t (k) VALUES (1) USING TTL 630720001",
         ErrorCode::Invalid,
         "ttl is too large. requested (630720001) maximum (630720000)",
-    ),
-    (
-        "DELETE FROM t USING TTL 5 WHERE k = 1",
-        ErrorCode::Invalid,
-        "USING TTL is not allowed in DELETE",
     ),
     (
         "SELECT v FROM t USING TTL 5 WHERE k = 1",
@@ -248,13 +123,6 @@ pub(super) const CASES: &[(&str, ErrorCode, &str)] = &[
         ErrorCode::Invalid,
         "USING TIMESTAMP is not allowed in SELECT",
     ),
-    (
-        "INSERT INTO t (k) VALUES (1) USING TIMESTAMP 5",
-        ErrorCode::Invalid,
-        "USING TIMESTAMP is not allowed on app.t",
-    ),
-    ("UPDATE t USING TIMESTAMP 5 SET v = 'x' WHERE k = 1", ErrorCode::Invalid, "USING TIMESTAMP"),
-    ("DELETE FROM t USING TIMESTAMP 5 WHERE k = 1", ErrorCode::Invalid, "USING TIMESTAMP"),
     (
         "SELECT v FROM lines WHERE p = 1 USING CONTEXT 0x00",
         ErrorCode::Invalid,
@@ -282,24 +150,7 @@ pub(super) const CASES: &[(&str, ErrorCode, &str)] = &[
         "USING CONTEXT is not allowed",
     ),
     // LIMIT and order.
-    ("SELECT v FROM t WHERE k = 1 LIMIT 0", ErrorCode::Invalid, "LIMIT must be strictly positive"),
-    ("SELECT v FROM t WHERE k = 1 LIMIT -3", ErrorCode::Invalid, "LIMIT must be strictly positive"),
     ("SELECT key FROM system.local LIMIT 0", ErrorCode::Invalid, "LIMIT must be strictly positive"),
-    (
-        "SELECT v FROM lines WHERE p = 1 ORDER BY v",
-        ErrorCode::Invalid,
-        "clustered columns of the PRIMARY KEY, got v",
-    ),
-    (
-        "SELECT v FROM lines WHERE p = 1 ORDER BY d",
-        ErrorCode::Invalid,
-        "Unsupported order by relation",
-    ),
-    (
-        "SELECT v FROM lines WHERE p = 1 ORDER BY c ASC, d ASC",
-        ErrorCode::Invalid,
-        "Unsupported order by relation",
-    ),
     (
         "SELECT v FROM lines WHERE p = 1 ORDER BY d, c, d",
         ErrorCode::Invalid,
@@ -323,16 +174,6 @@ pub(super) const CASES: &[(&str, ErrorCode, &str)] = &[
         "d cannot be restricted",
     ),
     (
-        "SELECT v FROM lines WHERE p = 1 AND (d, c) = ('x', 1)",
-        ErrorCode::Invalid,
-        "must appear in the PRIMARY KEY order in multi-column relations: (d, c)",
-    ),
-    (
-        "SELECT v FROM lines WHERE (p, c) = (1, 1)",
-        ErrorCode::Invalid,
-        "can only be applied to clustering columns but was applied to: p",
-    ),
-    (
         "SELECT v FROM lines WHERE p = 1 AND (c, d) = (1, 'x', 2)",
         ErrorCode::Invalid,
         "Expected 2 elements in value tuple, but got 3",
@@ -348,42 +189,16 @@ pub(super) const CASES: &[(&str, ErrorCode, &str)] = &[
         "\"d\" cannot be restricted as preceding column \"c\"",
     ),
     (
-        "SELECT DISTINCT p FROM lines WHERE p IN (1, 2) ORDER BY c",
-        ErrorCode::Invalid,
-        "SELECT DISTINCT queries must only request partition key columns (not c)",
-    ),
-    (
-        "SELECT v FROM lines ORDER BY c",
-        ErrorCode::Invalid,
-        "ORDER BY is only supported when the partition key is restricted by an EQ or an IN",
-    ),
-    (
-        "SELECT v FROM pairs WHERE token(b, a) > 1",
-        ErrorCode::Invalid,
-        "The token function arguments must be in the partition key order: a, b",
-    ),
-    (
         "SELECT v FROM t WHERE token(k) > 1 AND token(k) > 2",
         ErrorCode::Invalid,
         "token() cannot be restricted by more than one relation",
-    ),
-    (
-        "SELECT v FROM t WHERE token(k) IN (1, 2)",
-        ErrorCode::Invalid,
-        "token() can only be compared with =, <, <=, > or >=",
     ),
     (
         "SELECT v FROM t WHERE token(k) > token(1, 2)",
         ErrorCode::Invalid,
         "token() takes a value for each column of the partition key: k",
     ),
-    ("SELECT v FROM t WHERE token(k) > 'x'", ErrorCode::Invalid, "a text is not a bigint"),
     ("SELECT v FROM lines WHERE token(p) > 1 AND c = 1", ErrorCode::Invalid, "use ALLOW FILTERING"),
-    (
-        "DELETE FROM lines WHERE token(p) > 1",
-        ErrorCode::Invalid,
-        "The token function cannot be used in WHERE clauses for DELETE statements",
-    ),
     (
         "DELETE FROM lines WHERE p > 1",
         ErrorCode::Invalid,
@@ -391,24 +206,9 @@ pub(super) const CASES: &[(&str, ErrorCode, &str)] = &[
     ),
     // Selections.
     (
-        "SELECT DISTINCT v FROM lines",
-        ErrorCode::Invalid,
-        "SELECT DISTINCT queries must only request partition key columns",
-    ),
-    (
         "SELECT DISTINCT p, count(v) FROM lines",
         ErrorCode::Invalid,
         "SELECT DISTINCT queries must only request partition key columns",
-    ),
-    (
-        "SELECT DISTINCT a FROM pairs",
-        ErrorCode::Invalid,
-        "SELECT DISTINCT queries must request all the partition key columns (missing b)",
-    ),
-    (
-        "SELECT DISTINCT p FROM lines WHERE p = 1 AND c = 1",
-        ErrorCode::Invalid,
-        "SELECT DISTINCT with WHERE clause only supports restriction by partition key",
     ),
     (
         "SELECT DISTINCT p FROM lines PER PARTITION LIMIT 1",
@@ -425,34 +225,17 @@ pub(super) const CASES: &[(&str, ErrorCode, &str)] = &[
         ErrorCode::Invalid,
         "PER PARTITION LIMIT must be strictly positive",
     ),
-    ("SELECT sum(v) FROM t", ErrorCode::Invalid, "sum() takes one number"),
-    ("SELECT max(v, w) FROM t", ErrorCode::Invalid, "max() takes one value"),
+    ("SELECT sum(tags) FROM t", ErrorCode::Invalid, "sum() takes one number"),
     ("SELECT max(count(*)) FROM t", ErrorCode::Invalid, "max() takes no other aggregate"),
-    ("SELECT CAST(v AS int) FROM t", ErrorCode::Invalid, "text cannot be cast to int"),
-    (
-        "SELECT v['a'] FROM t WHERE k = 1",
-        ErrorCode::Invalid,
-        "Invalid element selection: v is of type text, which is not a collection",
-    ),
     ("SELECT totimestamp(v) FROM t", ErrorCode::Invalid, "totimestamp() takes one timestamp"),
     ("SELECT now(v) FROM t", ErrorCode::Invalid, "now() takes nothing"),
     ("SELECT intasblob(v) FROM t", ErrorCode::Invalid, "intasblob() takes one int"),
     ("SELECT from_json('1') FROM t", ErrorCode::Invalid, "Cannot infer the type of from_json()"),
-    ("SELECT null FROM t", ErrorCode::Invalid, "Cannot infer the type of null: write (type)"),
     ("SELECT ? FROM t", ErrorCode::Invalid, "Cannot infer the type of ?"),
-    ("SELECT w + null FROM t", ErrorCode::Invalid, "Cannot infer the type of null"),
     ("SELECT [] FROM t", ErrorCode::Invalid, "Cannot infer the type of an empty collection"),
     ("SELECT [w, v] FROM t", ErrorCode::Invalid, "v is a text, not an int"),
     ("SELECT (bigint) (w + w) FROM t", ErrorCode::Invalid, "(w + w) is an int, not a bigint"),
     ("SELECT -v FROM t", ErrorCode::Invalid, "-() takes one number, and v is a text"),
-    (
-        "SELECT w + v FROM t",
-        ErrorCode::Invalid,
-        "the '+' operation is not supported between w (int) and v (text)",
-    ),
-    ("SELECT length(v) FROM t", ErrorCode::Invalid, "Unknown function 'length'"),
-    ("SELECT round(w, 1) FROM t", ErrorCode::Invalid, "round() takes one number"),
-    ("SELECT map_keys(tags) FROM t", ErrorCode::Invalid, "map_keys() takes one map"),
     ("INSERT INTO t (k) VALUES (1.5 * 2)", ErrorCode::Invalid, "1.5 * 2 is a double, not an int"),
     (
         "INSERT INTO t (k) VALUES (1 / 0)",
@@ -481,20 +264,6 @@ pub(super) const CASES: &[(&str, ErrorCode, &str)] = &[
         ErrorCode::Invalid,
         "an aggregate after RETURNING is not supported yet",
     ),
-    ("INSERT INTO t JSON '{}'", ErrorCode::Invalid, "Invalid null value for k"),
-    ("INSERT INTO t JSON '{\"k\": null}'", ErrorCode::Invalid, "Invalid null value for k"),
-    ("INSERT INTO t JSON '[1]'", ErrorCode::Invalid, "expected an object, found a list"),
-    ("INSERT INTO t JSON ''", ErrorCode::Invalid, "expected a value at character 1"),
-    (
-        "INSERT INTO t JSON '{\"k\": 1, \"x\": 1}'",
-        ErrorCode::Invalid,
-        "JSON values map contains unrecognized column: x",
-    ),
-    (
-        "INSERT INTO t JSON '{\"k\": 1, \"v\": 5}'",
-        ErrorCode::Invalid,
-        "Error decoding JSON value for v: expected a text, found a number",
-    ),
     (
         "CREATE TABLE m (k int PRIMARY KEY, v text MASKED WITH DEFAULT)",
         ErrorCode::Invalid,
@@ -506,19 +275,9 @@ pub(super) const CASES: &[(&str, ErrorCode, &str)] = &[
         "Cannot include non-counter statement in a counter batch",
     ),
     (
-        "BEGIN BATCH USING TTL 5 INSERT INTO t (k) VALUES (1); APPLY BATCH",
-        ErrorCode::Invalid,
-        "Global TTL on the BATCH statement is not supported.",
-    ),
-    (
         "BEGIN BATCH USING CONTEXT 0x00 INSERT INTO t (k) VALUES (1); APPLY BATCH",
         ErrorCode::Invalid,
         "USING CONTEXT belongs to one statement of the BATCH",
-    ),
-    (
-        "BEGIN BATCH USING TIMESTAMP 5 INSERT INTO t (k) VALUES (1); APPLY BATCH",
-        ErrorCode::Invalid,
-        "USING TIMESTAMP is not allowed on app.t",
     ),
     (
         "BEGIN BATCH USING CONSISTENCY SERIAL INSERT INTO t (k) VALUES (1); APPLY BATCH",
