@@ -4,12 +4,11 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::Command;
-use std::thread;
 
 use anyhow::{Result, ensure};
 use harness::cluster::settle;
 use harness::commands::{command_on, run_on, succeed_on};
-use harness::{Advice, Cluster, admin, damage, log, place};
+use harness::{Advice, Cluster, admin, damage, log, place, threads};
 
 const TABLE: &[&str] =
     &["CREATE TABLE app.t (k int PRIMARY KEY, v text)", "INSERT INTO app.t (k, v) VALUES (1, 'a')"];
@@ -24,12 +23,8 @@ fn backups_that_start_together_all_complete() -> Result<()> {
     let (home, nodes) = (place::scratch("backups-together")?, cluster.addresses());
     let urls = ["a", "b", "b"].map(|name| url_of(&home.path().join(name)));
     for _ in 0..3 {
-        thread::scope(|scope| {
-            let commands = [0, 1, 2].map(|at| {
-                let (node, url) = (nodes[at], &urls[at]);
-                scope.spawn(move || succeed_on(node, &["backup", "--to", url, "--keep", "2"]))
-            });
-            commands.into_iter().try_for_each(|it| it.join().expect("no panic").map(drop))
+        threads::each(nodes.iter().zip(&urls), |(node, url)| {
+            succeed_on(*node, &["backup", "--to", url, "--keep", "2"])
         })?;
     }
     for url in &urls[..2] {

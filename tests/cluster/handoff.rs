@@ -8,10 +8,9 @@ mod sloppy_reads;
 mod stand_ins;
 
 use std::net::IpAddr;
-use std::thread;
 
-use anyhow::{Context as _, Result, anyhow};
-use harness::{Client, Cluster, Consistency, admin};
+use anyhow::{Context as _, Result};
+use harness::{Client, Cluster, Consistency, admin, threads};
 
 /// Starts a cluster with the keyspace `app` at replication factor 3, and without anti-entropy.
 fn cluster(name: &str, nodes: usize, settings: &[&str], tables: &[&str]) -> Result<Cluster> {
@@ -39,20 +38,7 @@ fn side_by_side(
     clients: usize,
     work: impl Fn(&mut Client, usize) -> Result<()> + Sync,
 ) -> Result<()> {
-    let work = &work;
-    thread::scope(|scope| {
-        let clients: Vec<_> = (0..clients)
-            .map(|number| {
-                scope.spawn(move || {
-                    let mut client = Client::connect(node)?;
-                    work(&mut client, number)
-                })
-            })
-            .collect();
-        clients
-            .into_iter()
-            .try_for_each(|client| client.join().map_err(|_| anyhow!("a client panicked"))?)
-    })
+    threads::each(0..clients, |number| work(&mut Client::connect(node)?, number)).map(drop)
 }
 
 /// The values of a row at this level, through this node.

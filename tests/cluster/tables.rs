@@ -9,7 +9,7 @@ use std::time::Instant;
 use anyhow::{Result, ensure};
 use harness::cluster::{READY_LIMIT, settle};
 use harness::cql::code::{INVALID, UNAVAILABLE};
-use harness::{Client, Cluster, Consistency, Reply, wait};
+use harness::{Client, Cluster, Consistency, Reply, threads, wait};
 
 const TABLE: &[&str] = &["CREATE TABLE app.t (k int PRIMARY KEY, v text)"];
 
@@ -71,18 +71,10 @@ fn a_dropped_column_neither_shows_its_cells_nor_keeps_rows_alive() -> Result<()>
 fn alterations_from_all_nodes_at_once_are_all_made() -> Result<()> {
     let cluster = Cluster::builder("alter-race").start_app(TABLE)?;
     let nodes = cluster.addresses();
-    let replies: Vec<(Reply, Reply)> = thread::scope(|scope| {
-        let racing: Vec<_> = (0..9)
-            .map(|number| {
-                let node = nodes[number % nodes.len()];
-                scope.spawn(move || {
-                    let mut client = Client::connect(node)?;
-                    let own = client.query(&format!("ALTER TABLE app.t ADD own_{number} int"))?;
-                    anyhow::Ok((own, client.query("ALTER TABLE app.t ADD shared int")?))
-                })
-            })
-            .collect();
-        racing.into_iter().map(|it| it.join().expect("a client ends")).collect::<Result<_>>()
+    let replies = threads::each(0..9, |number: usize| {
+        let mut client = Client::connect(nodes[number % nodes.len()])?;
+        let own = client.query(&format!("ALTER TABLE app.t ADD own_{number} int"))?;
+        Ok((own, client.query("ALTER TABLE app.t ADD shared int")?))
     })?;
     let is_done = |reply: &Reply| matches!(reply, Reply::SchemaChange);
     ensure!(replies.iter().all(|(own, _)| is_done(own)), "{replies:?}");
@@ -191,30 +183,15 @@ struct Written {
 fn truncate_removes_earlier_writes_and_keeps_later_ones_under_load() -> Result<()> {
     let cluster = Cluster::builder("truncate-race").start_app(TABLE)?;
     let nodes = cluster.addresses();
-    let stop = AtomicBool::new(false);
     let progress: [AtomicBool; 6] = Default::default();
-    let (began, ended, written) = thread::scope(|scope| {
-        let writers: Vec<_> = (0_i32..)
-            .zip(&progress)
-            .map(|(writer, has_written)| {
-                let node = nodes[usize::try_from(writer).expect("small") % nodes.len()];
-                let stop = &stop;
-                scope.spawn(move || write_until(node, writer, has_written, stop))
-            })
-            .collect();
-        let truncated = truncate_often(nodes[0], &progress);
-        stop.store(true, Ordering::Relaxed);
-        let written = writers
-            .into_iter()
-            .map(|it| it.join().expect("a writer ends"))
-            .collect::<Result<Vec<_>>>();
-        let written = written?;
-        let (began, ended) = truncated?;
-        anyhow::Ok((began, ended, written.into_iter().flatten().collect::<Vec<_>>()))
-    })?;
+    let writers = (0_i32..).zip(nodes.iter().cycle()).zip(&progress);
+    let (written, (began, ended)) = threads::beside(
+        |stop| threads::each(writers, |((id, node), flag)| write_until(*node, id, flag, stop)),
+        || truncate_often(nodes[0], &progress),
+    )?;
     let mut client = Client::connect(nodes[1])?;
     let mut counts = BTreeMap::<&str, usize>::new();
-    for Written { key, began: write_began, acknowledged } in written {
+    for Written { key, began: write_began, acknowledged } in written.into_iter().flatten() {
         let rows = client.rows(&format!("SELECT v FROM app.t WHERE k = {key}"))?;
         let is_there = rows.count() > 0;
         let place = if acknowledged < began {

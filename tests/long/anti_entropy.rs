@@ -5,13 +5,12 @@
 use std::fs;
 use std::net::IpAddr;
 use std::process::Command;
-use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use harness::cluster::{settle, wait_equal_at};
 use harness::cql::{Batch, BatchStatement};
-use harness::{Client, Cluster, Consistency, Reply, admin, log, place, wait};
+use harness::{Client, Cluster, Consistency, Reply, admin, log, place, threads, wait};
 use serde_json::{Value, json};
 
 /// Rows per CQL partition, written in one batch.
@@ -40,11 +39,7 @@ fn define(cluster: &Cluster) -> Result<()> {
 /// Writes `rows` rows through one node, which stamps them all.
 fn load(node: IpAddr, rows: usize) -> Result<()> {
     let partitions = rows / PARTITION_ROWS;
-    thread::scope(|scope| {
-        let write = |writer| move || write(node, (writer..partitions).step_by(WRITERS));
-        let writers: Vec<_> = (0..WRITERS).map(|writer| scope.spawn(write(writer))).collect();
-        writers.into_iter().try_for_each(|it| it.join().expect("a writer does not panic"))
-    })
+    threads::each(0..WRITERS, |it| write(node, (it..partitions).step_by(WRITERS))).map(drop)
 }
 
 fn write(node: IpAddr, partitions: impl Iterator<Item = usize>) -> Result<()> {

@@ -12,7 +12,6 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
@@ -20,7 +19,7 @@ use harness::cluster::settle;
 use harness::commands::command_on;
 use harness::power::Mounted;
 use harness::wait::Outcome;
-use harness::{Client, Cluster, Node, admin, place, wait};
+use harness::{Client, Cluster, Node, admin, place, threads, wait};
 
 /// Command timeout, sized for a heavily loaded machine.
 const LIMIT: Duration = Duration::from_mins(3);
@@ -109,22 +108,16 @@ fn writing<T>(
     acknowledged: &AtomicUsize,
     work: impl FnOnce() -> Result<T>,
 ) -> Result<T> {
-    let stop = AtomicBool::new(false);
-    thread::scope(|scope| {
-        let writer = scope.spawn(|| {
-            let mut client = nodes[0].client()?;
-            while !stop.load(Ordering::Relaxed) {
-                let row = acknowledged.load(Ordering::Relaxed);
-                client.run(&format!("INSERT INTO app.log (k, v) VALUES ({row}, 'row {row}')"))?;
-                acknowledged.fetch_add(1, Ordering::Relaxed);
-            }
-            anyhow::Ok(())
-        });
-        let worked = work();
-        stop.store(true, Ordering::Relaxed);
-        writer.join().expect("the writer does not panic")?;
-        worked
-    })
+    let write = |stop: &AtomicBool| {
+        let mut client = nodes[0].client()?;
+        while !stop.load(Ordering::Relaxed) {
+            let row = acknowledged.load(Ordering::Relaxed);
+            client.run(&format!("INSERT INTO app.log (k, v) VALUES ({row}, 'row {row}')"))?;
+            acknowledged.fetch_add(1, Ordering::Relaxed);
+        }
+        anyhow::Ok(())
+    };
+    Ok(threads::beside(write, work)?.1)
 }
 
 /// Starts a restore and kills it once it has saved some progress.

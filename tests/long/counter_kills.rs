@@ -12,7 +12,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail, ensure};
 use harness::cluster::{READY_LIMIT, settle};
 use harness::cql::code::{INVALID, UNAVAILABLE, WRITE_TIMEOUT};
-use harness::{Client, Cluster, Consistency, Reply, TestRng, place, wait};
+use harness::{Client, Cluster, Consistency, Reply, TestRng, place, threads, wait};
 
 const TABLE: &str = "CREATE TABLE app.hits (k int PRIMARY KEY, plain counter, keyed counter)";
 
@@ -131,19 +131,12 @@ impl Load {
         random: &mut TestRng,
         events: impl FnOnce() -> Result<()>,
     ) -> Result<()> {
-        let stop = &AtomicBool::new(false);
         let sessions = std::iter::repeat_n(nodes, CLIENTS.try_into()?).map(|nodes| Session {
             nodes: nodes.into_iter().map(|node| (node, None)).collect(),
             random: random.split(),
         });
-        thread::scope(|scope| {
-            let clients: Vec<_> =
-                sessions.map(|session| scope.spawn(move || self.drive(session, stop))).collect();
-            let outcome = events();
-            stop.store(true, Relaxed);
-            clients.into_iter().try_for_each(|it| it.join().expect("a client does not panic"))?;
-            outcome
-        })
+        threads::beside(|stop| threads::each(sessions, |it| self.drive(it, stop)), events)?;
+        Ok(())
     }
 
     fn drive(&self, mut session: Session, stop: &AtomicBool) -> Result<()> {

@@ -7,7 +7,7 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use harness::{Client, Cluster, Consistency, Node, Reply, admin};
+use harness::{Client, Cluster, Consistency, Node, Reply, admin, threads};
 use uuid::Uuid;
 
 const CLIENTS: usize = 8;
@@ -31,20 +31,10 @@ struct Ledger {
 fn eight_clients_change_one_schema_while_each_seed_dies_in_turn() -> Result<()> {
     let mut cluster = Cluster::builder("ddl").shipped_timeouts().start_app(&[])?;
     let nodes = cluster.addresses();
-    let stop = AtomicBool::new(false);
-    let ledgers = thread::scope(|scope| {
-        let clients: Vec<_> = (0..CLIENTS)
-            .map(|client| {
-                let (nodes, stop) = (&nodes, &stop);
-                scope.spawn(move || change(client, nodes, stop))
-            })
-            .collect();
-        let disturbed = kill_in_turn(&mut cluster);
-        stop.store(true, Ordering::Relaxed);
-        let ledgers: Vec<Ledger> =
-            clients.into_iter().map(|it| it.join().expect("a client ends")).collect();
-        disturbed.map(|()| ledgers)
-    })?;
+    let (ledgers, ()) = threads::beside(
+        |stop| threads::each(0..CLIENTS, |client| Ok(change(client, &nodes, stop))),
+        || kill_in_turn(&mut cluster),
+    )?;
     cluster.wait_schema()?;
     let created: usize = ledgers.iter().map(|ledger| ledger.created.len()).sum();
     let dropped: usize = ledgers.iter().map(|ledger| ledger.dropped.len()).sum();
@@ -196,11 +186,7 @@ fn a_table_is_created_once_however_many_ask_for_it() -> Result<()> {
         .collect::<Result<Vec<_>>>()?;
     for name in 0..10 {
         let create = format!("CREATE TABLE app.race_{name} (k int PRIMARY KEY)");
-        let replies: Vec<Reply> = thread::scope(|scope| {
-            let asked: Vec<_> =
-                clients.iter_mut().map(|client| scope.spawn(|| client.query(&create))).collect();
-            asked.into_iter().map(|it| it.join().expect("a client ends")).collect::<Result<_>>()
-        })?;
+        let replies = threads::each(&mut clients, |client| client.query(&create))?;
         let won = replies.iter().filter(|reply| matches!(reply, Reply::SchemaChange)).count();
         let lost = replies.iter().filter(|reply| is_already_exists(reply)).count();
         assert_eq!((won, lost), (1, CLIENTS - 1), "{replies:?}");

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 use harness::cluster::{MOVED_WITHIN, wait_settled_at};
-use harness::{Client, Cluster, Consistency, Reply, TestRng, admin, log, wait};
+use harness::{Client, Cluster, Consistency, Reply, TestRng, admin, log, threads, wait};
 
 use super::contended::{DEFINITIONS, Load};
 
@@ -53,12 +53,10 @@ fn a_node_that_leaves_answers_its_own_clients_or_closes_their_connections() -> R
         bail!("the connection stays open")
     };
     let clients = (0..4).map(|_| cluster.nodes()[3].client()).collect::<Result<Vec<_>>>()?;
-    std::thread::scope(|scope| {
-        let asking = clients.into_iter().zip(0..);
-        let asking: Vec<_> = asking.map(|(it, at)| scope.spawn(move || ask(it, at))).collect();
-        leave(&mut cluster, 3)?;
-        asking.into_iter().try_for_each(|client| client.join().expect("no client panics"))
-    })?;
+    threads::beside(
+        |_| threads::each(clients.into_iter().zip(0..), |(it, at)| ask(it, at)),
+        || leave(&mut cluster, 3),
+    )?;
     cluster.finish()
 }
 

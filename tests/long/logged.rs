@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use harness::cql::blob_literal;
-use harness::{Client, Cluster, Consistency, admin, wait};
+use harness::{Client, Cluster, Consistency, admin, threads, wait};
 
 const DEFINITIONS: &[&str] = &[
     "CREATE KEYSPACE app WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}",
@@ -58,17 +58,17 @@ fn found(client: &mut Client) -> Result<BTreeMap<i32, i32>> {
 }
 
 /// Kills the first node while clients write batches through it. Returns the acknowledged batches.
-#[expect(clippy::disallowed_methods, reason = "clients write while their coordinator is killed")]
 fn write_and_kill(cluster: &mut Cluster, kill: i32, level: Consistency) -> Result<Vec<i32>> {
     let clients = (0..CLIENTS).map(|_| cluster.node(0).client()).collect::<Result<Vec<_>>>()?;
     let first = move |client: i32| (kill * CLIENTS + client) * 100_000;
-    let writers: Vec<_> = (0..)
-        .zip(clients)
-        .map(|(number, client)| thread::spawn(move || write(client, first(number), level)))
-        .collect();
-    thread::sleep(Duration::from_millis(700));
-    cluster.node(0).kill()?;
-    Ok(writers.into_iter().flat_map(|it| it.join().expect("a client does not panic")).collect())
+    let write = |(number, client)| Ok(write(client, first(number), level));
+    let kill_later = || {
+        thread::sleep(Duration::from_millis(700));
+        cluster.node(0).kill()
+    };
+    let (acknowledged, ()) =
+        threads::beside(|_| threads::each((0..).zip(clients), write), kill_later)?;
+    Ok(acknowledged.concat())
 }
 
 fn check_none_waits(cluster: &Cluster) -> Result<()> {
@@ -146,17 +146,13 @@ fn rewrite_hot_row(mut client: Client) -> Result<usize> {
 }
 
 #[test]
-#[expect(clippy::disallowed_methods, reason = "clients write the same row at once")]
 fn concurrent_batches_on_one_row_keep_its_context_small() -> Result<()> {
     let mut cluster = Cluster::builder("logged-hot").nodes(3).start()?;
     cluster.define(DEFINITIONS)?;
     let node = &cluster.nodes()[0];
     node.client()?.run("INSERT INTO app.siblings (p) VALUES (0)")?;
     let clients = (0..32).map(|_| node.client()).collect::<Result<Vec<_>>>()?;
-    let writers = clients.into_iter().map(|client| thread::spawn(|| rewrite_hot_row(client)));
-    for writer in writers.collect::<Vec<_>>() {
-        writer.join().expect("a client does not panic")?;
-    }
+    threads::each(clients, rewrite_hot_row)?;
     let before = rewrite_hot_row(node.client()?)?;
     // That is room for 32 actors. One actor per batch would take twenty times as much.
     ensure!(before < 700, "a context of {before} bytes");

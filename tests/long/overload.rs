@@ -9,12 +9,11 @@ mod heavy;
 mod kinds;
 
 use std::net::IpAddr;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread::{self, sleep};
+use std::thread::sleep;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use harness::{Client, Cluster, Consistency, TestRng, admin, wait};
+use harness::{Client, Cluster, Consistency, TestRng, admin, threads, wait};
 
 use self::capped::Containers;
 use self::heavy::HeavyClient;
@@ -115,14 +114,7 @@ fn rest(cluster: &Cluster) -> Result<()> {
 
 /// Runs `happens` while the clients send their statements.
 fn beside<T>(clients: &mut [HeavyClient], happens: impl FnOnce() -> Result<T>) -> Result<T> {
-    let stop = AtomicBool::new(false);
-    thread::scope(|scope| {
-        let running: Vec<_> = clients.iter_mut().map(|it| scope.spawn(|| it.run(&stop))).collect();
-        let happened = happens();
-        stop.store(true, Ordering::Relaxed);
-        running.into_iter().try_for_each(|it| it.join().expect("a client does not panic"))?;
-        happened
-    })
+    Ok(threads::beside(|stop| threads::each(clients, |it| it.run(stop)), happens)?.1)
 }
 
 /// Reads and writes small rows by turns. Returns the p99 of each, or the first error.

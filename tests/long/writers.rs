@@ -5,7 +5,6 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -13,7 +12,7 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use harness::checkers::WriteOutcome;
 use harness::checkers::refusals::fate;
-use harness::{Client, Consistency, Refusal, Reply, Rows, wait};
+use harness::{Client, Consistency, Refusal, Reply, Rows, threads, wait};
 use parking_lot::Mutex;
 
 /// A client's delay after a failure.
@@ -66,29 +65,22 @@ impl Writers {
         step: impl Fn(&mut Writer<'_>) + Sync,
         disturb: impl FnOnce() -> Result<()>,
     ) -> Result<()> {
-        let (stop, step) = (&AtomicBool::new(false), &step);
         self.tally.lock().last_success = Some(wait::now());
-        thread::scope(|scope| {
-            for number in 0..self.count {
-                let mut writer =
-                    Writer { number, step: 0, writers: self, turn: number, client: None };
-                scope.spawn(move || {
-                    while !stop.load(Ordering::Relaxed) {
-                        if writer.connect() {
-                            step(&mut writer);
-                            writer.step += 1;
-                        }
-                        if writer.client.is_none() {
-                            thread::sleep(BACKOFF);
-                        }
-                    }
-                });
+        let client = |number, stop: &AtomicBool| {
+            let mut writer = Writer { number, step: 0, writers: self, turn: number, client: None };
+            while !stop.load(Ordering::Relaxed) {
+                if writer.connect() {
+                    step(&mut writer);
+                    writer.step += 1;
+                }
+                if writer.client.is_none() {
+                    thread::sleep(BACKOFF);
+                }
             }
-            // A failed assertion must stop the clients too, or the scope would never end.
-            let disturbed = catch_unwind(AssertUnwindSafe(disturb));
-            stop.store(true, Ordering::Relaxed);
-            disturbed.unwrap_or_else(|panic| resume_unwind(panic))
-        })
+            Ok(())
+        };
+        threads::beside(|stop| threads::each(0..self.count, |it| client(it, stop)), disturb)?;
+        Ok(())
     }
 
     pub(crate) fn acknowledged(&self) -> usize {

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use harness::place::CQL_PORT;
-use harness::{Cluster, wait};
+use harness::{Cluster, threads, wait};
 use schema::access::{ADMIN, Access, Actor, Permission, Resource, Role, RoleId};
 use schema::testing::formed;
 use schema::{ClusterMetadata, Snapshot};
@@ -101,13 +101,7 @@ fn check_permissions() -> Result<Cost> {
 
 fn during_flood<T>(node: IpAddr, round: u8, work: impl FnOnce() -> Result<T>) -> Result<T> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let is_over = AtomicBool::new(false);
-    std::thread::scope(|scope| {
-        let flood = scope.spawn(|| runtime.block_on(flood(node, round, &is_over)));
-        let outcome = work();
-        is_over.store(true, Ordering::Relaxed);
-        flood.join().expect("the flood does not panic").and(outcome)
-    })
+    Ok(threads::beside(|is_over| runtime.block_on(flood(node, round, is_over)), work)?.1)
 }
 
 async fn flood(node: IpAddr, round: u8, is_over: &AtomicBool) -> Result<()> {

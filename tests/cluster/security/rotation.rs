@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use harness::manual::Manual;
-use harness::{Advice, Client, Cluster, Consistency, Terminal, admin};
+use harness::{Advice, Client, Cluster, Consistency, Terminal, admin, threads};
 
 use super::shell::User;
 
@@ -51,17 +51,14 @@ fn the_status_names_a_forgotten_node_and_no_step_cuts_it_off() -> Result<()> {
     cluster.wait_alive()?;
     let operator = Operator { user, manual: Manual::read("docs/security.md")?, nodes };
 
-    let is_done = AtomicBool::new(false);
-    thread::scope(|scope| {
-        let load = scope.spawn(|| write_everywhere(&cluster.addresses(), &is_done));
-        let forgotten = [None, Some(0), Some(1), Some(2)];
-        let rotated = forgotten.into_iter().try_for_each(|step| {
-            operator.rotate(step).with_context(|| format!("forgetting the step {step:?}"))
-        });
+    let rotate = || {
+        for step in [None, Some(0), Some(1), Some(2)] {
+            operator.rotate(step).with_context(|| format!("forgetting the step {step:?}"))?;
+        }
         thread::sleep(REVOKED_AFTER);
-        is_done.store(true, Ordering::Relaxed);
-        load.join().expect("the load does not panic").and(rotated)
-    })?;
+        anyhow::Ok(())
+    };
+    threads::beside(|is_done| write_everywhere(&cluster.addresses(), is_done), rotate)?;
     assert_eq!(cluster.total(admin::DEATHS)?, 0);
     for (_, file) in &operator.nodes {
         assert_eq!(fs::metadata(file)?.permissions().mode() & 0o777, 0o640);

@@ -2,10 +2,9 @@
 
 use std::collections::BTreeSet;
 use std::sync::Barrier;
-use std::thread;
 
 use anyhow::{Result, ensure};
-use harness::{Client, Cluster, admin};
+use harness::{Client, Cluster, admin, threads};
 
 use super::{TABLE, insert, look};
 
@@ -34,20 +33,11 @@ fn writes_of_64_clients_at_once_are_64_siblings_in_fewer_syncs() -> Result<()> {
 
 fn write_at_once(clients: Vec<Client>) -> Result<()> {
     let start = Barrier::new(clients.len());
-    thread::scope(|scope| {
-        let writers: Vec<_> = clients
-            .into_iter()
-            .enumerate()
-            .map(|(number, mut client)| {
-                let start = &start;
-                scope.spawn(move || {
-                    start.wait();
-                    insert(&mut client, 1, &format!("client {number}"))
-                })
-            })
-            .collect();
-        writers.into_iter().try_for_each(|writer| writer.join().expect("a writer does not panic"))
-    })
+    threads::each(clients.into_iter().enumerate(), |(number, mut client)| {
+        start.wait();
+        insert(&mut client, 1, &format!("client {number}"))
+    })?;
+    Ok(())
 }
 
 /// Mutations and fsyncs of all nodes together.

@@ -52,6 +52,7 @@ pub mod s3;
 pub mod secret;
 pub mod sickness;
 pub mod terminal;
+pub mod threads;
 pub mod trace;
 mod transient;
 pub mod trend;

@@ -2,10 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
-use std::thread;
 
-use anyhow::{Context as _, Result, ensure};
-use harness::{Cluster, Node, Reply, place, wait};
+use anyhow::{Result, ensure};
+use harness::{Cluster, Node, Reply, place, threads, wait};
 
 use super::{LIMIT, done};
 
@@ -62,22 +61,18 @@ fn every_logged_batch_is_restored_whole_or_not_at_all() -> Result<()> {
              WITH conflict = '{table}'"
         )])?;
     }
-    let (nodes, next, stop) = (cluster.nodes(), &AtomicI32::new(0), &AtomicBool::new(false));
-    thread::scope(|scope| {
-        let writers = nodes.iter().cycle().take(WRITERS);
-        let writers: Vec<_> =
-            writers.map(|node| scope.spawn(move || write_batches(node, next, stop))).collect();
-        let taken = (0..BACKUPS).try_for_each(|number| {
-            let wanted = next.load(Ordering::Relaxed) + 20;
-            wait::until("more batches", LIMIT, || {
-                Ok((next.load(Ordering::Relaxed) >= wanted).then_some(()))
-            })?;
-            done(&nodes[number % nodes.len()], &["backup", &folder(number)]).map(drop)
-        });
-        stop.store(true, Ordering::Relaxed);
-        writers.into_iter().try_for_each(|it| it.join().ok().context("a writer panicked")?)?;
-        taken
-    })?;
+    let (nodes, next) = (cluster.nodes(), &AtomicI32::new(0));
+    let writers = nodes.iter().cycle().take(WRITERS);
+    let back_up = |number: usize| {
+        let wanted = next.load(Ordering::Relaxed) + 20;
+        let is_reached = || Ok((next.load(Ordering::Relaxed) >= wanted).then_some(()));
+        wait::until("more batches", LIMIT, is_reached)?;
+        done(&nodes[number % nodes.len()], &["backup", &folder(number)]).map(drop)
+    };
+    threads::beside(
+        |stop| threads::each(writers, |node| write_batches(node, next, stop)),
+        || (0..BACKUPS).try_for_each(back_up),
+    )?;
     for number in 0..BACKUPS {
         let (folder, keyspace) = (folder(number), format!("copy{number}"));
         if number % 2 == 0 {

@@ -3,13 +3,12 @@
 //! Each client has its own keys. The keys of different clients share ring partitions, and therefore
 //! terms, which coordinators that chose different proposers would take from each other.
 
-use std::thread;
 use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 use harness::cql::code;
 use harness::proxy::Condition;
-use harness::{Client, Cluster, Reply, wait};
+use harness::{Client, Cluster, Reply, threads, wait};
 
 const TABLE: &str = "CREATE TABLE app.t (k int PRIMARY KEY, n int)";
 const CLIENTS_PER_NODE: usize = 3;
@@ -45,14 +44,7 @@ fn a_cut_link_leaves_under_half_a_percent_of_the_outcomes_unknown() -> Result<()
     }
 
     cluster.links().set_between(0, 1, &Condition::cut());
-    let outcomes = thread::scope(|scope| {
-        let running = clients.into_iter().map(|(it, key)| scope.spawn(move || increment(it, key)));
-        let running: Vec<_> = running.collect();
-        running
-            .into_iter()
-            .map(|it| it.join().expect("no client panics"))
-            .collect::<Result<Vec<_>>>()
-    })?;
+    let outcomes = threads::each(clients, |(client, key)| increment(client, key))?;
     cluster.links().heal();
 
     let total = |count: fn(&Outcomes) -> usize| outcomes.iter().map(count).sum::<usize>();

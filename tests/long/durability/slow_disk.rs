@@ -1,10 +1,8 @@
 //! On a slow disk, reads and writes of rows that are not cached use the disk pool, and give the
 //! same results.
 
-use std::thread;
-
 use anyhow::{Result, ensure};
-use harness::{Client, Cluster, Consistency, admin};
+use harness::{Client, Cluster, Consistency, admin, threads};
 
 const CLIENTS: usize = 8;
 const ROWS: usize = 40;
@@ -46,14 +44,7 @@ fn change_and_read(client: &mut Client, k: usize) -> Result<()> {
 
 /// Runs `work` for each partition at the same time.
 fn in_parallel(cluster: &Cluster, work: fn(&mut Client, usize) -> Result<()>) -> Result<()> {
-    thread::scope(|scope| {
-        let run = |k: usize| {
-            let client = cluster.nodes()[k % 2].client();
-            scope.spawn(move || work(&mut client?, k))
-        };
-        let clients: Vec<_> = (0..CLIENTS).map(run).collect();
-        clients.into_iter().try_for_each(|client| client.join().expect("the client has panicked"))
-    })
+    threads::each(0..CLIENTS, |k| work(&mut cluster.nodes()[k % 2].client()?, k)).map(drop)
 }
 
 #[test]

@@ -4,11 +4,10 @@
 
 use std::fs;
 use std::path::Path;
-use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use harness::{Client, Cluster, place, trace, wait};
+use harness::{Client, Cluster, place, threads, trace, wait};
 
 const CLIENTS: usize = 16;
 const WRITES: usize = 25;
@@ -62,23 +61,13 @@ fn traced_run(builder: harness::cluster::Builder) -> Result<SyncReport> {
 
 /// Runs the writers. Each client has one write in flight at a time.
 fn write_all(clients: Vec<Client>) -> Result<()> {
-    thread::scope(|scope| {
-        let writers: Vec<_> = clients
-            .into_iter()
-            .enumerate()
-            .map(|(writer, mut client)| {
-                scope.spawn(move || {
-                    (0..WRITES).try_for_each(|n| {
-                        let mark = mark(writer, n);
-                        client.run(&format!(
-                            "INSERT INTO app.marks (mark, again) VALUES ('{mark}', '{mark}')"
-                        ))
-                    })
-                })
-            })
-            .collect();
-        writers.into_iter().try_for_each(|writer| writer.join().expect("a writer does not panic"))
-    })
+    threads::each(clients.into_iter().enumerate(), |(writer, mut client)| {
+        (0..WRITES).try_for_each(|n| {
+            let mark = mark(writer, n);
+            client.run(&format!("INSERT INTO app.marks (mark, again) VALUES ('{mark}', '{mark}')"))
+        })
+    })?;
+    Ok(())
 }
 
 /// Waits for the process's exit, which is the last line that `strace` writes.

@@ -14,7 +14,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use harness::cluster::MOVED_WITHIN;
-use harness::{Cluster, Node, admin, wait};
+use harness::{Cluster, Node, admin, threads, wait};
 use scylla::client::session::Session;
 use scylla::statement::prepared::PreparedStatement;
 use tokio::runtime::Runtime;
@@ -72,8 +72,8 @@ impl Mixed {
 
     /// Runs `happens` under load, prints its duration and the latencies, and returns the p99.
     fn during(&self, what: &str, happens: impl FnOnce() -> Result<()>) -> Result<Duration> {
-        let (stop, begun) = (AtomicBool::new(false), wait::now());
-        let requests = async {
+        let begun = wait::now();
+        let requests = async |stop: &AtomicBool| {
             let first = (tokio::time::interval(EVERY), wait::wall_us());
             let numbers = stream::unfold(first, |(mut ticks, number)| async move {
                 ticks.tick().await;
@@ -82,12 +82,8 @@ impl Mixed {
             let numbers = numbers.take_while(|_| std::future::ready(!stop.load(Ordering::Relaxed)));
             numbers.map(|it| self.timed(it)).buffer_unordered(IN_FLIGHT_MAX).try_collect().await
         };
-        let mut times: Vec<Duration> = thread::scope(|scope| {
-            let client = scope.spawn(|| self.runtime.block_on(requests));
-            let happened = happens();
-            stop.store(true, Ordering::Relaxed);
-            happened.and(client.join().expect("a client does not panic"))
-        })?;
+        let (mut times, ()): (Vec<Duration>, ()) =
+            threads::beside(|stop| self.runtime.block_on(requests(stop)), happens)?;
         times.sort_unstable();
         let [p50, p99] = [50, 99].map(|at| times.get(times.len() * at / 100).copied());
         let (p50, p99) = p50.zip(p99).context("no request was answered")?;

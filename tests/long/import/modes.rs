@@ -1,7 +1,7 @@
 //! Imports from Starling: between conflict modes, and beside an application's writes.
 
 use anyhow::Result;
-use harness::Cluster;
+use harness::{Cluster, threads};
 
 use super::{Importer, MODES, ensure_same, ensure_says, load};
 
@@ -152,20 +152,14 @@ fn the_ttl_of_a_value_ends_an_existing_row_only_on_request() -> Result<()> {
     ensure_says(&dry_run("app.lww_again")?, "app.lww_again: the import overwrites older values")?;
     ensure_says(&importer.succeed("--table app.t --into app.fresh")?, "with --keep-rows")?;
     // Each import begins with a pause, so they run at once.
-    std::thread::scope(|scope| {
-        let run = |table: String, imports: &[&str]| {
-            let options = format!("--table app.t --into app.{table} --state-file {table}");
-            for more in imports {
-                let said = importer.succeed(&format!("{options} {more}"))?;
-                ensure_says(&said, "2 rows had values with a TTL")?;
-            }
-            importer.succeed(&format!("{options} --verify")).map(drop)
-        };
-        let mut threads = Vec::new();
-        for (mode, (name, imports, _)) in cases() {
-            threads.push(scope.spawn(move || run(format!("{mode}_{name}"), imports)));
+    threads::each(cases(), |(mode, (name, imports, _))| {
+        let table = format!("{mode}_{name}");
+        let options = format!("--table app.t --into app.{table} --state-file {table}");
+        for more in imports {
+            let said = importer.succeed(&format!("{options} {more}"))?;
+            ensure_says(&said, "2 rows had values with a TTL")?;
         }
-        threads.into_iter().try_for_each(|thread| thread.join().expect("no panic"))
+        importer.succeed(&format!("{options} --verify")).map(drop)
     })?;
     cluster.advance_clocks(std::time::Duration::from_secs(1_000))?;
     for (mode, (name, _, rows)) in cases() {

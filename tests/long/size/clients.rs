@@ -4,13 +4,12 @@ use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::net::{IpAddr, SocketAddr};
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
-use std::thread;
 use std::time::Duration;
 
 use anyhow::Result;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use harness::TestRng;
 use harness::place::CQL_PORT;
+use harness::{TestRng, threads};
 use scylla::client::session::Session;
 use scylla::client::session_builder::SessionBuilder;
 use scylla::statement::batch::{Batch, BatchType};
@@ -135,12 +134,12 @@ impl Clients {
         chosen: impl Fn(u32) -> (i64, i32, i32, Vec<u8>) + Sync,
         happens: impl FnOnce() -> Result<()>,
     ) -> Result<u32> {
-        let (stop, before, insert) = (AtomicBool::new(false), self.written(), &self.insert);
+        let (before, insert) = (self.written(), &self.insert);
         let write = async |count: u32| {
             let result = self.session.execute_unpaged(insert, chosen(count)).await;
             self.written.fetch_add(result.is_ok().into(), Ordering::Relaxed);
         };
-        let requests = async {
+        let requests = async |stop: &AtomicBool| {
             let ticks = tokio::time::interval(Duration::from_secs(1) / per_second);
             let counts = stream::unfold((ticks, 1), |(mut ticks, count)| async move {
                 ticks.tick().await;
@@ -148,13 +147,9 @@ impl Clients {
             });
             let counts = counts.take_while(|_| std::future::ready(!stop.load(Ordering::Relaxed)));
             counts.for_each_concurrent(IN_FLIGHT_MAX, &write).await;
+            anyhow::Ok(())
         };
-        thread::scope(|scope| {
-            scope.spawn(|| self.runtime.block_on(requests));
-            let happened = happens();
-            stop.store(true, Ordering::Relaxed);
-            happened
-        })?;
+        threads::beside(|stop| self.runtime.block_on(requests(stop)), happens)?;
         Ok(self.written() - before)
     }
 }
