@@ -382,7 +382,7 @@ impl KeyPlan {
     }
 
     fn table_epoch(&self) -> TableEpoch {
-        TableEpoch { table: self.table.id.0, epoch: self.table.epoch }
+        self.table.table_epoch()
     }
 
     fn choices(&self) -> impl Iterator<Item = &Choice> {

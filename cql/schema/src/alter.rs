@@ -107,17 +107,18 @@ fn add(
     if_not_exists: bool,
 ) -> Result<(), ChangeError> {
     if table.column(name).is_some() {
-        let exists = ChangeError::ColumnExists { column: name.to_owned(), table: full_name(table) };
+        let exists =
+            ChangeError::ColumnExists { column: name.to_owned(), table: table.full_name() };
         return if if_not_exists { Ok(()) } else { Err(exists) };
     }
     if ty.is_counter() && !table.conflict.has_counters() {
-        return Err(ChangeError::NoCounters { table: full_name(table) });
+        return Err(ChangeError::NoCounters { table: table.full_name() });
     }
     if table.columns.len() >= COLUMNS_MAX {
         return Err(ChangeError::TooManyColumns { max: COLUMNS_MAX });
     }
     if table.next_column >= COLUMN_IDS_MAX {
-        let (table, max) = (full_name(table), COLUMN_IDS_MAX);
+        let (table, max) = (table.full_name(), COLUMN_IDS_MAX);
         return Err(ChangeError::ColumnsUsedUp { table, max });
     }
     let column =
@@ -160,7 +161,7 @@ fn rename(table: &mut Table, from: &str, to: &str, if_exists: bool) -> Result<()
     }
     if table.column(to).is_some() {
         let (from, to) = (from.to_owned(), to.to_owned());
-        return Err(ChangeError::ColumnNameTaken { from, to, table: full_name(table) });
+        return Err(ChangeError::ColumnNameTaken { from, to, table: table.full_name() });
     }
     refuse_indexed(table, &table.columns[at], "rename")?;
     to.clone_into(&mut table.columns[at].name);
@@ -171,18 +172,14 @@ fn rename(table: &mut Table, from: &str, to: &str, if_exists: bool) -> Result<()
 fn position(table: &Table, name: &str, if_exists: bool) -> Result<Option<usize>, ChangeError> {
     let found = table.columns.iter().position(|column| column.name == name);
     if found.is_none() && !if_exists {
-        return Err(ChangeError::NoColumn { column: name.to_owned(), table: full_name(table) });
+        return Err(ChangeError::NoColumn { column: name.to_owned(), table: table.full_name() });
     }
     Ok(found)
 }
 
 /// Increments the table epoch, which makes all existing rows obsolete.
 pub(super) fn truncate(table: &mut Table) -> Result<(), ChangeError> {
-    let used_up = || ChangeError::TruncationsUsedUp { table: full_name(table) };
+    let used_up = || ChangeError::TruncationsUsedUp { table: table.full_name() };
     table.epoch = table.epoch.checked_add(1).ok_or_else(used_up)?;
     Ok(())
-}
-
-fn full_name(table: &Table) -> String {
-    format!("{}.{}", table.keyspace, table.name)
 }

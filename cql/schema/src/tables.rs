@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use types::{CqlType, Order, UserType};
 
 use super::index::{Index, IndexId};
+use super::keys::TableEpoch;
 use super::speculative::SpeculativeRetry;
 use super::view::{MaterializedView, ViewSource};
 
@@ -188,6 +189,11 @@ impl Table {
     /// Returns `keyspace.table`.
     pub fn full_name(&self) -> String {
         format!("{}.{}", self.keyspace, self.name)
+    }
+
+    /// Returns the table's id with its current epoch.
+    pub fn table_epoch(&self) -> TableEpoch {
+        TableEpoch { table: self.id.0, epoch: self.epoch }
     }
 
     /// Returns whether the ids of prepared statements on this table depend on the types of their

@@ -117,7 +117,7 @@ async fn forget(State(state): State<AdminState>, Json(asked): Json<Forget>) -> R
     let (Some(table), Some(keys)) = (table, keys) else {
         return (StatusCode::BAD_REQUEST, "unknown table or invalid keys\n").into_response();
     };
-    let table_epoch = TableEpoch { table: table.id.0, epoch: table.epoch };
+    let table_epoch = table.table_epoch();
     match remove(&state, table_epoch, &keys, asked.rows_each) {
         Ok(rows) => Json(json!({ "rows": rows })).into_response(),
         Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, format!("{error}\n")).into_response(),

@@ -9,7 +9,7 @@ use plan::{
 };
 use repair::completeness::CompletenessByPeer;
 use ring::HostId;
-use schema::{IndexId, Table, TableEpoch};
+use schema::{IndexId, Table};
 
 use super::events::EventsReport;
 use super::hints::HintsReport;
@@ -138,10 +138,7 @@ impl NodeViews for Views {
         let Some(snapshot) = self.cluster.snapshot() else { return Vec::new() };
         let tables = snapshot.keyspaces.values().flat_map(|entry| entry.tables.values());
         let stats = |table: &Table, id: IndexId, name: &str, column: Option<String>| {
-            let state = self
-                .replica
-                .indexes()
-                .state(TableEpoch { table: table.id.0, epoch: table.epoch }, id);
+            let state = self.replica.indexes().state(table.table_epoch(), id);
             IndexStats {
                 keyspace: table.keyspace.clone(),
                 index: name.to_owned(),
@@ -192,7 +189,7 @@ impl NodeViews for Views {
 
 /// Returns the size of a table in SSTables and memtables, and the number of rows read for it.
 pub(super) async fn measure_table(engine: &dyn Engine, table: &Table) -> (u64, usize) {
-    let epoch = TableEpoch { table: table.id.0, epoch: table.epoch };
+    let epoch = table.table_epoch();
     let (in_memtables, rows_read) = engine.maintenance().memtable_bytes_of(epoch);
     let bytes =
         in_memtables.saturating_add(engine.maintenance().bytes_of(Family::Rows, &epoch.range()));

@@ -23,7 +23,7 @@ use bytes::Bytes;
 use repair::cells::{Kind, Row, kind_of, merge_counted};
 use repair::version::{Actor, Siblings, rename_legacy_serial};
 use repair::{is_sound, renumber};
-use schema::{ClusterMetadata, ColumnIds, Conflict, KeyRange, Table, TableEpoch};
+use schema::{ClusterMetadata, ColumnIds, Conflict, KeyRange, Table};
 
 use super::logged_rows::LoggedRows;
 use super::manifest::{Manifest, PartError, ROWS, parts_in};
@@ -255,7 +255,7 @@ impl BackupParts {
     ) -> Result<BackupPage, PartsError> {
         let last_us = self.opened.iter().map(|part| part.manifest.taken_us).max().unwrap_or(0);
         let wait = self.metadata.waits.of(table.id);
-        let all = TableEpoch { table: table.id.0, epoch: table.epoch }.range();
+        let all = table.table_epoch().range();
         let start = [&all.start()[..], from.unwrap_or_default()].concat();
         let range = all.within(&KeyRange::from(start));
         let stored = self.opened.iter().map(|part| part.rows.bytes_of(&all)).max().unwrap_or(0);
@@ -303,7 +303,7 @@ impl BackupParts {
             let row = merged(&copies).and_then(|row| for_target(row).ok_or(copies[0].0));
             let row = row.map_err(|at| PartsError::Row {
                 part: self.opened[at].folder.clone(),
-                table: format!("{}.{}", table.keyspace, table.name),
+                table: table.full_name(),
             })?;
             Ok((key.slice(TABLE_BYTES..), row))
         };

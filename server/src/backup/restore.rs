@@ -401,7 +401,7 @@ pub(super) mod tests {
         let (row, ranges) = (Row::default().encode(), Ranges::default().encode());
         let token = Token::of_key(b"k");
         let taken = read(&lww, page(token, b"k", b"", &row)).unwrap();
-        let own = TableEpoch { table: lww.id.0, epoch: lww.epoch };
+        let own = lww.table_epoch();
         assert_eq!(taken[0].0, RowKey::new(own, token, b"k", b""));
         assert!(read(&lww, page(token, b"k", b"", &ranges)).is_some());
         assert_eq!(read(&lww, page(token, b"k", b"c", &ranges)), None);

@@ -16,7 +16,7 @@ use bytes::Bytes;
 use futures::future::join_all;
 use repair::tombstone::{OldRowsVerdict, ReplicaHealth};
 use ring::{HostId, PartitionId};
-use schema::{Member, Snapshot, Table, TableEpoch, TableId, Wait};
+use schema::{Member, Snapshot, Table, TableId, Wait};
 
 use super::SEED_WAIT;
 use super::witness::Witness;
@@ -134,7 +134,7 @@ impl Witness {
             for run in runs.filter(|run| run[0].1 == OldRowsVerdict::Drop) {
                 let first = *ring.tokens_of(run[0].0).start();
                 let last = *ring.tokens_of(run[run.len() - 1].0).end();
-                ranges.push((table_epoch_of(table), first..=last));
+                ranges.push((table.table_epoch(), first..=last));
             }
         }
         tracing::info!(tables = copy.refused_names(), "deleting the rows that may predate a purge");
@@ -207,13 +207,7 @@ impl Witness {
         let judged = verdicts.iter().filter(|(_, verdict)| *verdict == wanted);
         let judged: Vec<_> = judged.map(|(partition, _)| *partition).collect();
         let ring = snapshot.ring.partitions();
-        occupied_partitions(
-            self.engine.as_ref(),
-            Family::Rows,
-            table_epoch_of(table),
-            ring,
-            &judged,
-        )
+        occupied_partitions(self.engine.as_ref(), Family::Rows, table.table_epoch(), ring, &judged)
     }
 
     fn describe_wait(
@@ -242,8 +236,4 @@ impl Witness {
 
 fn current_table(snapshot: &Snapshot, (id, epoch): (u32, u32)) -> Option<&Table> {
     snapshot.table_by_id(TableId(id)).filter(|table| table.epoch == epoch).map(|it| &**it)
-}
-
-fn table_epoch_of(table: &Table) -> TableEpoch {
-    TableEpoch { table: table.id.0, epoch: table.epoch }
 }

@@ -43,7 +43,7 @@ mod tests {
 
     fn table_epoch_of(snapshot: &Snapshot) -> TableEpoch {
         let table = snapshot.table("app", "t").unwrap();
-        TableEpoch { table: table.id.0, epoch: table.epoch }
+        table.table_epoch()
     }
 
     fn changed(value: &ClusterMetadata, change: &MetadataChange) -> Snapshot {

@@ -71,7 +71,7 @@ impl KeptTables {
         let own = own.map(|table| KeptTable {
             id: table.id.0,
             table_epoch: table.epoch,
-            name: format!("{}.{}", table.keyspace, table.name),
+            name: table.full_name(),
             metadata_epoch: known.epoch(),
         });
         let mut tables = self.tables.lock();

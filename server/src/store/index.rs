@@ -238,7 +238,7 @@ impl LocalIndex {
 
     /// The table epoch whose rows are indexed.
     pub fn table_epoch(&self) -> TableEpoch {
-        TableEpoch { table: self.definition.table.id.0, epoch: self.definition.table.epoch }
+        self.definition.table.table_epoch()
     }
 
     /// Makes a sweep due that checks all entries.

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use schema::{Snapshot, Table, TableEpoch};
+use schema::{Snapshot, Table};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
@@ -115,7 +115,7 @@ impl Pass {
         let Some(table) = tables.filter(|it| it.id.0 >= from.0).min_by_key(|it| it.id) else {
             return PassStage::Files(Bytes::new());
         };
-        let table_epoch = TableEpoch { table: table.id.0, epoch: table.epoch };
+        let table_epoch = table.table_epoch();
         let rest = snapshot.ring.partitions().iter().filter(|it| (table.id.0, it.number()) >= from);
         let mut led =
             rest.filter(|it| self.reclaimer.replicas_of(snapshot, (table_epoch, *it)).is_some());
@@ -134,7 +134,7 @@ impl Pass {
     /// Deletes the confirmations in the ring partitions that have another first replica now.
     async fn forget_foreign_confirmations(&self, snapshot: &Snapshot, table: &Table) {
         let (ring, me) = (snapshot.ring.partitions(), self.cluster.me());
-        let table_epoch = TableEpoch { table: table.id.0, epoch: table.epoch };
+        let table_epoch = table.table_epoch();
         let placement = &snapshot.keyspaces[&table.keyspace].placement;
         let foreign: Vec<_> =
             ring.iter().filter(|it| placement.old(*it).first() != Some(&me)).collect();

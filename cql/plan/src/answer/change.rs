@@ -21,7 +21,7 @@ use std::sync::Arc;
 use repair::cells::{self, Expiry, Kind, Ranges, kind_of};
 use repair::changes::LogEntry;
 use repair::version::Siblings;
-use schema::{Conflict, RowCopy, RowKey, Table, TableEpoch};
+use schema::{Conflict, RowCopy, RowKey, Table};
 use wire::CellWriter;
 
 use self::details::Details;
@@ -108,7 +108,7 @@ impl EventRows<'_> {
             cause: cause.to_string(),
         };
         let key = RowKey::read(entry.key.clone()).map_err(|error| damaged(&error))?;
-        if key.table_epoch() != (TableEpoch { table: table.id.0, epoch: table.epoch }) {
+        if key.table_epoch() != table.table_epoch() {
             return Err(damaged(&"its key belongs to another table").into());
         }
         if table.conflict == Conflict::Lww && kind_of(&entry.value) == Some(Kind::Ranges) {

@@ -10,8 +10,7 @@ use repair::cells::{Row, WriteStamp};
 use repair::version::Expiry;
 use ring::Token;
 use schema::{
-    Column, ColumnId, ColumnKind, Conflict, RowCopy, RowKey, SpeculativeRetry, Table, TableEpoch,
-    TableId,
+    Column, ColumnId, ColumnKind, Conflict, RowCopy, RowKey, SpeculativeRetry, Table, TableId,
 };
 use types::key::encode_component;
 use types::{CqlType, Order};
@@ -117,7 +116,7 @@ fn as_row(table: &Table, cells: &Cells) -> Result<(RowKey, RowCopy), PlanError> 
         }
     }
     let key = ring::partition_key(&partition).map_err(|_| DamagedKey { len: 0 })?;
-    let table_epoch = TableEpoch { table: table.id.0, epoch: table.epoch };
+    let table_epoch = table.table_epoch();
     let key = RowKey::new(table_epoch, Token::of_key(&key), &key, &clustering);
     Ok((key, RowCopy::Cells(row)))
 }

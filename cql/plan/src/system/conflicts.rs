@@ -17,7 +17,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use repair::version::RowConflicts;
 use ring::HostId;
-use schema::{Conflict, KeyRange, RowCopy, RowKey, Secret, Table, TableEpoch, TableId};
+use schema::{Conflict, KeyRange, RowCopy, RowKey, Secret, Table, TableId};
 use sql::Name;
 use types::key::decode_component;
 use types::{CqlType, Value};
@@ -191,7 +191,7 @@ impl ConflictsOp {
 
     fn begin_table(&mut self) {
         if let Some(table) = self.tables.front() {
-            self.rest = TableEpoch { table: table.id.0, epoch: table.epoch }.range();
+            self.rest = table.table_epoch().range();
         }
     }
 

@@ -12,7 +12,7 @@ use async_trait::async_trait;
 use axum::Json;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
-use schema::{Conflict, KeyRange, Snapshot, Table, TableEpoch, TableId};
+use schema::{Conflict, KeyRange, Snapshot, Table, TableId};
 use serde::{Deserialize, Serialize};
 
 use super::cache::Cached;
@@ -151,7 +151,7 @@ fn tables(snapshot: &Snapshot) -> impl Iterator<Item = &Arc<Table>> {
 }
 
 fn range_of(table: &Table) -> KeyRange {
-    TableEpoch { table: table.id.0, epoch: table.epoch }.range()
+    table.table_epoch().range()
 }
 
 fn row(table: &Table, usage: &Usage) -> TableRow {

@@ -25,7 +25,7 @@ use ring::{HostId, StoreId};
 use schema::{KeyRange, Snapshot, TableEpoch};
 
 use super::AntiEntropy;
-use super::shared_ranges::{SharedRanges, lists_of, shares, table_epoch_of};
+use super::shared_ranges::{SharedRanges, lists_of, shares};
 use crate::faults::{Fault, Faults};
 use crate::membership::LISTEN_MAX;
 use crate::replica::GroupId;
@@ -330,7 +330,7 @@ fn held_for_others(snapshot: &Snapshot, me: HostId) -> impl Iterator<Item = (Key
         let foreign = foreign.filter(move |(_, it)| !it.is_empty() && !it.contains(&me));
         foreign.flat_map(move |(partition, owners)| {
             let tokens = partitions.tokens_of(partition);
-            let table_epochs = entry.tables.values().map(|table| table_epoch_of(table));
+            let table_epochs = entry.tables.values().map(|table| table.table_epoch());
             table_epochs.map(move |table_epoch| (table_epoch.range_of_tokens(&tokens), owners))
         })
     })

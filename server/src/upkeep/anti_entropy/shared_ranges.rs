@@ -21,8 +21,8 @@ pub(super) struct SharedRanges {
 impl SharedRanges {
     /// Returns `partitions` of the current epoch of `table`.
     pub(super) fn new(table: &Table, peer: HostId, partitions: &[u16]) -> Self {
-        let (table_epoch, partitions) = (table_epoch_of(table), partitions.to_vec());
-        Self { table_epoch, table: name_of(table), peer, partitions }
+        let (table_epoch, partitions) = (table.table_epoch(), partitions.to_vec());
+        Self { table_epoch, table: table.full_name(), peer, partitions }
     }
 
     /// Splits the ranges into chunks of at most `partitions_max` ring partitions.
@@ -106,7 +106,7 @@ pub(super) fn held(snapshot: &Snapshot, me: HostId) -> Vec<(TableEpoch, String, 
         let mine = partitions.filter(|it| entry.placement.replicas(*it).contains(&me));
         let mine: Vec<_> = mine.collect();
         let tables = entry.tables.values();
-        held.extend(tables.map(|table| (table_epoch_of(table), name_of(table), mine.clone())));
+        held.extend(tables.map(|table| (table.table_epoch(), table.full_name(), mine.clone())));
     }
     held
 }
@@ -151,12 +151,4 @@ pub(super) fn owners_of<'a>(snapshot: &'a Snapshot, row: &Bytes) -> &'a [HostId]
         Some(placement.replicas(snapshot.ring.partition_of(key.token())))
     };
     owners().unwrap_or_default()
-}
-
-pub(super) fn table_epoch_of(table: &Table) -> TableEpoch {
-    TableEpoch { table: table.id.0, epoch: table.epoch }
-}
-
-fn name_of(table: &Table) -> String {
-    format!("{}.{}", table.keyspace, table.name)
 }

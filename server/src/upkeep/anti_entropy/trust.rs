@@ -19,7 +19,7 @@ use schema::{EpochState, Snapshot, TableEpoch, TableId};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::shared_ranges::{shares, table_epoch_of};
+use super::shared_ranges::shares;
 use super::spans::{parts_where, spans_of};
 use super::stored_trust::{LIMIT_BYTES_MIN, Saved};
 use super::{AntiEntropy, AntiEntropyOptions};
@@ -79,7 +79,7 @@ impl State {
         occupied
             .retain(|it| snapshot.epoch_state(TableId(it.table), it.epoch) != EpochState::Ended);
         let tables = snapshot.keyspaces.values().flat_map(|entry| entry.tables.values());
-        let tables = tables.map(|table| table_epoch_of(table));
+        let tables = tables.map(|table| table.table_epoch());
         let new: BTreeSet<_> = tables.filter(|table_epoch| occupied.insert(*table_epoch)).collect();
         if new.is_empty() {
             return;

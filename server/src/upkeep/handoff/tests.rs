@@ -6,7 +6,7 @@ use bytes::Bytes;
 use repair::hint::Hint;
 use ring::Token;
 use schema::testing::{after, create_table, formed, keyspace};
-use schema::{KeyRange, MetadataChange, Order, RowKey, Snapshot, TableEpoch};
+use schema::{KeyRange, MetadataChange, Order, RowKey, Snapshot};
 
 use super::batch::{Batch, Receiver, Sender};
 use super::*;
@@ -24,7 +24,7 @@ fn snapshot() -> Snapshot {
 
 fn row(snapshot: &Snapshot, token: i64) -> RowKey {
     let table = snapshot.table("app", "t").unwrap();
-    let table_epoch = TableEpoch { table: table.id.0, epoch: table.epoch };
+    let table_epoch = table.table_epoch();
     RowKey::new(table_epoch, Token::new(token), &token.to_be_bytes(), b"")
 }
 

@@ -10,7 +10,7 @@ use anyhow::{Context as _, Result, ensure};
 use futures::future::try_join_all;
 use futures::{StreamExt, stream};
 use ring::{HostId, PartitionId};
-use schema::{KeyRange, Snapshot, Table, TableEpoch};
+use schema::{KeyRange, Snapshot, Table};
 use tokio::sync::MutexGuard;
 
 use super::Moves;
@@ -57,7 +57,7 @@ impl Moves {
         for (keyspace, partitions) in foreign {
             let entry = &snapshot.keyspaces[keyspace];
             for table in entry.tables.values() {
-                let table_epoch = TableEpoch { table: table.id.0, epoch: table.epoch };
+                let table_epoch = table.table_epoch();
                 let found =
                     occupied_partitions(engine, Family::Rows, table_epoch, ring, &partitions);
                 for partition in found {
@@ -84,7 +84,7 @@ impl Moves {
     /// possible and otherwise in batches.
     async fn give(&self, snapshot: &Snapshot, foreign: UnownedPartition<'_>) -> Result<()> {
         let UnownedPartition { table, partition, owners } = foreign;
-        let table_epoch = TableEpoch { table: table.id.0, epoch: table.epoch };
+        let table_epoch = table.table_epoch();
         let tokens = snapshot.ring.partitions().tokens_of(partition);
         if !self.replica.has_rows(table_epoch, &tokens)? {
             return Ok(());

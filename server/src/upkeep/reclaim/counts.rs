@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ring::PartitionId;
-use schema::{EpochState, Snapshot, TableEpoch, TableId};
+use schema::{EpochState, Snapshot, TableId};
 use tokio::time::Instant;
 
 use super::schedule::{ReclaimerParts, interval_of};
@@ -68,7 +68,7 @@ impl<'a> Counts<'a> {
             let is_led = |it: &PartitionId| entry.placement.old(*it).first() == Some(&cluster.me());
             let led: Vec<_> = ring.iter().filter(is_led).collect();
             for table in entry.tables.values() {
-                let table_epoch = TableEpoch { table: table.id.0, epoch: table.epoch };
+                let table_epoch = table.table_epoch();
                 let (rules, wait) = (expiry_rules(table), snapshot.wait_of(table.id, *age));
                 let (id, mut unknown) = ((table.id.0, table.epoch), led.clone());
                 let mut delay =

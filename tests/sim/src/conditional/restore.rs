@@ -4,7 +4,7 @@
 //! this check takes the rows from the disks and merges them itself.
 
 use anyhow::{Context as _, Result};
-use schema::{RowCopy, TableEpoch};
+use schema::RowCopy;
 
 use crate::copies;
 use crate::scenarios::Testbed;
@@ -51,7 +51,7 @@ pub(super) async fn check(testbed: &Testbed) -> Result<()> {
 fn stored_row(testbed: &Testbed, name: &str) -> Option<RowCopy> {
     let metadata = copies::metadata(&testbed.hosts)?;
     let table = metadata.table(KEYSPACE, name)?;
-    let range = TableEpoch { table: table.id.0, epoch: table.epoch }.range();
+    let range = table.table_epoch().range();
     let stored = testbed.hosts.iter().flat_map(|host| copies::rows(host));
     let stored = stored.filter(|(key, _)| range.contains(key));
     join(stored.filter_map(|(_, row)| RowCopy::decode(table.conflict, &row).ok()))

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use proptest::prelude::*;
 use repair::version::{Expiry, Version};
-use schema::{RowCopy, RowKey, TableEpoch};
+use schema::{RowCopy, RowKey};
 
 use super::super::walks::{Stored, token};
 use super::{fixture, id};
@@ -41,7 +41,7 @@ fn stored(model: &Model) -> Stored {
     let fixture = fixture();
     let (v, s) = (id(&fixture, "v"), id(&fixture, "s"));
     let table = fixture.snapshot.table("app", "shared").unwrap();
-    let table_epoch = TableEpoch { table: table.id.0, epoch: table.epoch };
+    let table_epoch = table.table_epoch();
     let mut rows: Vec<(Bytes, RowCopy)> = Vec::new();
     for (p, partition) in model {
         let key = |c: i32| {
