@@ -171,11 +171,10 @@ pub(super) fn forget_finished(next: &mut ClusterMetadata) {
 
 #[cfg(test)]
 mod tests {
-    use ring::Strategy;
     use ring::register::ChangeId;
 
     use super::*;
-    use crate::testing::{after, formed, golden, host, keyspace, member};
+    use crate::testing::{after, create_keyspace, formed, golden, host, member};
     use crate::{ChangeDeclined, Leaving, MetadataChange};
 
     fn stand_by(number: u8, predecessor: u128, abandoned: &[HostId]) -> MetadataChange {
@@ -194,9 +193,7 @@ mod tests {
 
     /// Three replicas, and member 4 as the standby of member 3.
     fn waiting() -> ClusterMetadata {
-        let keyspace = keyspace("app", Strategy::Simple { replication_factor: 3 });
-        let create = MetadataChange::CreateKeyspace { keyspace, if_not_exists: false };
-        after(formed(), &[create, stand_by(4, 3, &[])])
+        after(formed(), &[create_keyspace("app", 3), stand_by(4, 3, &[])])
     }
 
     /// Checks that a member ends with exactly the ring partitions and the vote of member 3.

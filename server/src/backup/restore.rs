@@ -372,7 +372,7 @@ fn groups(snapshot: &Snapshot, rows: Vec<(RowKey, Bytes)>) -> Vec<Group> {
 pub(super) mod tests {
     use repair::cells::{Ranges, Row};
     use ring::register::ChangeId;
-    use schema::testing::{after, create_table, founded, keyspace};
+    use schema::testing::{after, create_keyspace, create_table, founded};
     use schema::{Alteration, ColumnKind};
     use types::CqlType;
 
@@ -380,8 +380,7 @@ pub(super) mod tests {
 
     /// A cluster with the table `app.t`.
     pub(in crate::backup) fn stored() -> ClusterMetadata {
-        let keyspace = keyspace("app", Strategy::Simple { replication_factor: 1 });
-        let made = MetadataChange::CreateKeyspace { keyspace, if_not_exists: false };
+        let made = create_keyspace("app", 1);
         let value = made.apply(&founded(1), ChangeId(1)).unwrap();
         create_table(false).apply(&value, ChangeId(2)).unwrap()
     }

@@ -216,18 +216,16 @@ fn has_table_clash(known: &Snapshot, newer: &ClusterMetadata) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use ring::Strategy;
     use ring::register::ChangeId;
     use schema::MetadataChange;
-    use schema::testing::{after, create_table, drop_table, formed, host, keyspace};
+    use schema::testing::{after, create_keyspace, create_table, drop_table, formed, host};
 
     use super::*;
 
     #[test]
     fn only_a_value_that_undoes_a_removal_of_rows_needs_the_fence() {
         let with_table = |replication_factor| {
-            let keyspace = keyspace("app", Strategy::Simple { replication_factor });
-            let create = MetadataChange::CreateKeyspace { keyspace, if_not_exists: false };
+            let create = create_keyspace("app", replication_factor);
             Snapshot::new(after(formed(), &[create, create_table(false)])).unwrap()
         };
         let changed = |base: &Snapshot, change: MetadataChange| {

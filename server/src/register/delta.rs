@@ -211,19 +211,16 @@ impl Deltas {
 
 #[cfg(test)]
 mod tests {
-    use ring::Strategy;
     use ring::register::ChangeId;
-    use schema::testing::{after, create_table, drop_table, formed, keyspace};
-    use schema::{ClusterMetadata, MetadataChange, Table, TableId};
+    use schema::testing::{after, create_keyspace, create_table, drop_table, formed};
+    use schema::{ClusterMetadata, Table, TableId};
 
     use super::*;
     use crate::clock::Random;
 
     /// Metadata with many tables and a full list of change ids.
     fn with_tables(count: u32) -> ClusterMetadata {
-        let keyspace = keyspace("app", Strategy::Simple { replication_factor: 3 });
-        let create = MetadataChange::CreateKeyspace { keyspace, if_not_exists: false };
-        let mut value = after(formed(), &[create, create_table(false)]);
+        let mut value = after(formed(), &[create_keyspace("app", 3), create_table(false)]);
         let (table, random) =
             (value.schema.keyspaces["app"].tables["t"].clone(), Random::seeded(1));
         for number in 1..count {

@@ -137,18 +137,16 @@ impl KeptTable {
 
 #[cfg(test)]
 mod tests {
-    use ring::Strategy;
     use ring::register::ChangeId;
     use schema::MetadataChange;
-    use schema::testing::{after, create_table, formed, keyspace};
+    use schema::testing::{after, create_keyspace, create_table, formed};
 
     use super::*;
     use crate::store::simulated::MemoryDisk;
 
     #[test]
     fn rows_after_a_lost_truncate_are_kept_until_the_next_truncate() {
-        let keyspace = keyspace("app", Strategy::Simple { replication_factor: 3 });
-        let create = MetadataChange::CreateKeyspace { keyspace, if_not_exists: false };
+        let create = create_keyspace("app", 3);
         let old = Snapshot::new(after(formed(), &[create, create_table(false)])).unwrap();
         let truncate = MetadataChange::Truncate { keyspace: "app".into(), name: "t".into() };
         let truncated = |id| Snapshot::new(truncate.apply(&old.value, ChangeId(id)).unwrap());

@@ -195,7 +195,7 @@ fn relocate(
 
 #[cfg(test)]
 mod tests {
-    use schema::testing::{after, create_table, formed, keyspace};
+    use schema::testing::{after, create_keyspace, create_table, formed};
 
     use super::*;
 
@@ -210,9 +210,7 @@ mod tests {
 
     #[test]
     fn a_copy_from_before_a_move_is_refused_and_one_of_another_week_is_reported() {
-        let keyspace = keyspace("app", ring::Strategy::Simple { replication_factor: 3 });
-        let create = schema::MetadataChange::CreateKeyspace { keyspace, if_not_exists: false };
-        let mut value = after(formed(), &[create, create_table(false)]);
+        let mut value = after(formed(), &[create_keyspace("app", 3), create_table(false)]);
         let older = CopyOrigin::of(&formed(), 0);
         assert!(plan(&value).check(older).unwrap().is_empty());
         let late = CopyOrigin { time_us: 7 * 86_400_000_000, ..older };

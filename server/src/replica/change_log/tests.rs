@@ -5,8 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use repair::cells::{Expiry, Row, WriteStamp};
 use repair::changes::{Cursor, LogPage};
-use ring::Strategy;
-use schema::testing::{after, create_table, formed, keyspace, member};
+use schema::testing::{after, create_keyspace, create_table, formed, member};
 use schema::{CDC, KeyRange, MetadataChange, Order};
 use tokio::time::sleep;
 
@@ -44,8 +43,7 @@ impl Lab {
         };
         spec.options.insert(CDC.to_owned(), "true".to_owned());
         let table = MetadataChange::CreateTable { spec, default_conflict, if_not_exists: false };
-        let keyspace = keyspace("app", Strategy::Simple { replication_factor: 3 });
-        let keyspace = MetadataChange::CreateKeyspace { keyspace, if_not_exists: false };
+        let keyspace = create_keyspace("app", 3);
         let value = after(formed(), &[keyspace, MetadataChange::WithLog(Box::new(table))]);
         let log = value.change_logs.iter().next().unwrap().id;
 

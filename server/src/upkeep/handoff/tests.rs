@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use repair::hint::Hint;
 use ring::Token;
-use schema::testing::{after, create_table, formed, keyspace};
-use schema::{KeyRange, MetadataChange, Order, RowKey, Snapshot};
+use schema::testing::{after, create_keyspace, create_table, formed};
+use schema::{KeyRange, Order, RowKey, Snapshot};
 
 use super::batch::{Batch, Receiver, Sender};
 use super::*;
@@ -17,9 +17,7 @@ use crate::store::simulated::MemoryDisk;
 
 /// A three-node cluster with one table at replication factor 2.
 fn snapshot() -> Snapshot {
-    let keyspace = keyspace("app", ring::Strategy::Simple { replication_factor: 2 });
-    let create = MetadataChange::CreateKeyspace { keyspace, if_not_exists: false };
-    Snapshot::new(after(formed(), &[create, create_table(false)])).unwrap()
+    Snapshot::new(after(formed(), &[create_keyspace("app", 2), create_table(false)])).unwrap()
 }
 
 fn row(snapshot: &Snapshot, token: i64) -> RowKey {

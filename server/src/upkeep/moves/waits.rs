@@ -103,17 +103,14 @@ fn reporters(placement: &Placement, partition: PartitionId, state: &PartitionSta
 
 #[cfg(test)]
 mod tests {
-    use ring::Strategy;
-    use schema::testing::{after, formed, keyspace, member};
+    use schema::testing::{after, create_keyspace, formed, member};
     use schema::{ClusterMetadata, Leaving, MetadataChange};
 
     use super::*;
 
     /// Three nodes with all rows, and a fourth one that joins.
     fn joining() -> ClusterMetadata {
-        let keyspace = keyspace("app", Strategy::Simple { replication_factor: 3 });
-        let create = MetadataChange::CreateKeyspace { keyspace, if_not_exists: false };
-        after(formed(), &[create, MetadataChange::Join(member(4))])
+        after(formed(), &[create_keyspace("app", 3), MetadataChange::Join(member(4))])
     }
 
     fn hosts(numbers: &[u8]) -> BTreeSet<HostId> {

@@ -93,9 +93,8 @@ fn sweep(engine: &dyn Engine, snapshot: &Snapshot) -> Result<Vec<TableEpoch>, En
 
 #[cfg(test)]
 mod tests {
-    use ring::Strategy;
     use ring::register::ChangeId;
-    use schema::testing::{after, create_table, drop_table, formed, keyspace};
+    use schema::testing::{after, create_keyspace, create_table, drop_table, formed};
     use schema::{ClusterMetadata, KeyRange, MetadataChange};
 
     use super::*;
@@ -108,8 +107,7 @@ mod tests {
 
     /// Table 0 was dropped, and table 1 is at table epoch 1.
     fn value() -> ClusterMetadata {
-        let keyspace = keyspace("app", Strategy::Simple { replication_factor: 3 });
-        let create = MetadataChange::CreateKeyspace { keyspace, if_not_exists: false };
+        let create = create_keyspace("app", 3);
         let twice = [create_table(false), drop_table(false), create_table(false), truncate()];
         after(formed(), &[&[create], &twice[..]].concat())
     }

@@ -2,7 +2,7 @@
 
 use ring::Strategy;
 use ring::register::ChangeId;
-use schema::testing::{after, founded, keyspace, member};
+use schema::testing::{after, create_keyspace, founded, keyspace, member};
 use schema::{ClusterMetadata, Leaving, MetadataChange};
 
 use super::*;
@@ -26,8 +26,7 @@ fn moved(mut value: ClusterMetadata, alive: &[u8]) -> ClusterMetadata {
 /// the others are a majority without it.
 fn leaver(replication_factor: u8, alive: &[u8], has_moved: bool) -> (bool, bool) {
     let joins = (2..=4).map(|number| MetadataChange::Join(member(number)));
-    let keyspace = keyspace("app", Strategy::Simple { replication_factor });
-    let create = MetadataChange::CreateKeyspace { keyspace, if_not_exists: false };
+    let create = create_keyspace("app", replication_factor);
     let Member { host: me, store, .. } = member(4);
     let leaves = MetadataChange::SetLeaving { host: me, leaving: Some(Leaving::Decommissioning) };
     let changes: Vec<_> = joins.chain([create, leaves]).collect();
@@ -56,8 +55,7 @@ fn a_leaving_node_may_go_early_if_a_majority_remains() {
 
 #[test]
 fn a_replica_that_was_given_up_does_not_lower_the_sources_while_half_remain() {
-    let keyspace = keyspace("app", Strategy::Simple { replication_factor: 3 });
-    let create = MetadataChange::CreateKeyspace { keyspace, if_not_exists: false };
+    let create = create_keyspace("app", 3);
     let [second, third, fourth] = [2, 3, 4].map(|number| MetadataChange::Join(member(number)));
     let leaving = Some(Leaving::Lost { accepts_loss: true });
     let lose = MetadataChange::SetLeaving { host: member(3).host, leaving };

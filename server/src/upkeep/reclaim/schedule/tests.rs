@@ -6,8 +6,8 @@ use bytes::Bytes;
 use repair::cells::{Expiry, Ranges, Row, WriteStamp};
 use repair::changes::Cause;
 use repair::tombstone::ConfirmedPart;
-use ring::{HostId, StoreId, Strategy, Token};
-use schema::testing::{after, create_table, formed, founded, keyspace, member};
+use ring::{HostId, StoreId, Token};
+use schema::testing::{after, create_keyspace, create_table, formed, founded, member};
 use schema::{Alteration, KeyRange, MetadataChange, Order, RowKey, TableEpoch};
 
 use super::*;
@@ -53,8 +53,7 @@ async fn start_on(disk: &MemoryDisk, clock: Arc<dyn Clock>, age: Duration) -> Ar
     let engine = Arc::clone(&opened.engine);
     let (handle, commit_loop) = queue(opened, QueueLimits::default(), Faults::NONE).unwrap();
     tokio::spawn(commit_loop.run());
-    let keyspace = keyspace("app", Strategy::Simple { replication_factor: 1 });
-    let create = MetadataChange::CreateKeyspace { keyspace, if_not_exists: false };
+    let create = create_keyspace("app", 1);
     let cluster = Arc::new(Cluster::new(member(1).host));
     let value = after(founded(1), &[create, create_table(false)]);
     cluster.install(Snapshot::new(value).unwrap());
@@ -312,9 +311,7 @@ async fn while_a_member_is_down_nothing_is_dropped_and_the_backlog_is_reported()
 /// members too, which are live.
 async fn started_as_later_replica() -> (Arc<Reclaimer>, BTreeSet<HostId>) {
     let reclaimer = started().await;
-    let keyspace = keyspace("app", Strategy::Simple { replication_factor: 3 });
-    let create = MetadataChange::CreateKeyspace { keyspace, if_not_exists: false };
-    reclaimer.install(|_| after(formed(), &[create, create_table(false)]));
+    reclaimer.install(|_| after(formed(), &[create_keyspace("app", 3), create_table(false)]));
     let members = BTreeSet::from([1, 2, 3].map(|number| member(number).host));
     reclaimer.parts.cluster.set_alive(members.clone());
     let snapshot = reclaimer.parts.cluster.snapshot().unwrap();
