@@ -15,7 +15,6 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use harness::cluster::Builder;
 use harness::{Cluster, admin, place, wait};
 use scylla::client::session::Session;
-use scylla::client::session_builder::SessionBuilder;
 use scylla::statement::Consistency;
 use scylla::statement::prepared::PreparedStatement;
 use tokio::time::{sleep, sleep_until};
@@ -133,8 +132,7 @@ async fn write(writers: &[&Writer], count: u32, interval: Duration) -> Result<Ve
 }
 
 async fn prepare(cluster: &Cluster, text: &str) -> Result<(Session, PreparedStatement)> {
-    let session =
-        SessionBuilder::new().known_node(cluster.addresses()[0].to_string()).build().await?;
+    let session = cluster.scylla_session().await?;
     let mut statement = session.prepare(text).await?;
     statement.set_consistency(Consistency::Quorum);
     Ok((session, statement))

@@ -12,7 +12,6 @@ use anyhow::Result;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use harness::{Cluster, wait};
 use scylla::client::session::Session;
-use scylla::client::session_builder::SessionBuilder;
 use scylla::statement::prepared::PreparedStatement;
 
 const ROWS: i32 = 256;
@@ -53,8 +52,7 @@ impl Node {
         let create =
             "CREATE TABLE app.t (k int PRIMARY KEY, m map<int, int>) WITH conflict = 'merge'";
         cluster.define_app(1, &[create])?;
-        let address = cluster.addresses()[0].to_string();
-        let session = SessionBuilder::new().known_node(address).build().await?;
+        let session = cluster.scylla_session().await?;
         let update = session.prepare("UPDATE app.t SET m = m + ? WHERE k = ?").await?;
         let all: BTreeMap<i32, i32> = (0..CELLS).map(|cell| (cell, 0)).collect();
         for row in 0..ROWS {

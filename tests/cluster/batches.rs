@@ -8,10 +8,8 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use harness::cql::code::UNPREPARED;
 use harness::cql::{Batch, BatchStatement};
-use harness::place::CQL_PORT;
 use harness::python::{self, Python};
 use harness::{Client, Cluster, Consistency, Reply};
-use scylla::client::session_builder::SessionBuilder;
 use scylla::statement::Statement;
 use scylla::statement::batch::{Batch as DriverBatch, BatchType};
 
@@ -118,8 +116,7 @@ fn a_batch_in_text_is_prepared_and_executed() -> Result<()> {
 #[tokio::test]
 async fn the_rust_driver_sends_batches() -> Result<()> {
     let cluster = Cluster::builder("batch-rust").start_app(TABLES)?;
-    let contact = format!("{}:{CQL_PORT}", cluster.addresses()[0]);
-    let session = SessionBuilder::new().known_node(contact).build().await?;
+    let session = cluster.scylla_session().await?;
     for kind in KINDS {
         let insert = format!("INSERT INTO app.{kind} (p, c, v) VALUES (?, ?, ?)");
         let prepared = session.prepare(insert.as_str()).await?;

@@ -9,11 +9,9 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use harness::Cluster;
 use harness::admin;
-use harness::place::CQL_PORT;
 use harness::python::{self, Python};
 use ring::{HostId, Placement, Ring, Strategy};
 use scylla::client::session::Session;
-use scylla::client::session_builder::SessionBuilder;
 use scylla::cluster::ClusterState;
 use scylla::frame::types::Consistency;
 use scylla::response::{PagingState, PagingStateResponse};
@@ -32,11 +30,6 @@ fn five_nodes(name: &str) -> Result<Cluster> {
         builder = builder.set_on(node, &format!("node.rack={rack}"));
     }
     builder.start()
-}
-
-async fn connect(cluster: &Cluster) -> Result<Session> {
-    let contact = format!("{}:{CQL_PORT}", cluster.addresses()[0]);
-    Ok(SessionBuilder::new().known_node(contact).build().await?)
 }
 
 async fn run(session: &Session, statement: &str) -> Result<()> {
@@ -87,7 +80,7 @@ fn things() -> [Thing; 3] {
 #[tokio::test]
 async fn the_scylla_driver_connects_creates_prepares_writes_and_reads() -> Result<()> {
     let cluster = five_nodes("scylla")?;
-    let session = connect(&cluster).await?;
+    let session = cluster.scylla_session().await?;
     create_keyspace(&session, "app", "'class': 'NetworkTopologyStrategy', 'replication_factor': 3")
         .await?;
     run(
@@ -113,7 +106,7 @@ async fn the_scylla_driver_connects_creates_prepares_writes_and_reads() -> Resul
 #[tokio::test]
 async fn the_scylla_driver_pages_through_a_partition() -> Result<()> {
     let cluster = five_nodes("pages")?;
-    let session = connect(&cluster).await?;
+    let session = cluster.scylla_session().await?;
     create_keyspace(&session, "app", "'class': 'SimpleStrategy', 'replication_factor': 3").await?;
     run(&session, "CREATE TABLE app.lines (day text, at int, body text, PRIMARY KEY (day, at))")
         .await?;
@@ -149,7 +142,7 @@ async fn the_scylla_driver_pages_through_a_partition() -> Result<()> {
 #[tokio::test]
 async fn the_scylla_driver_carries_contexts_as_blobs() -> Result<()> {
     let cluster = five_nodes("contexts")?;
-    let session = connect(&cluster).await?;
+    let session = cluster.scylla_session().await?;
     create_keyspace(&session, "app", "'class': 'SimpleStrategy', 'replication_factor': 3").await?;
     run(&session, "CREATE TABLE app.carts (id int PRIMARY KEY, items text)").await?;
     let insert = "INSERT INTO app.carts (id, items) VALUES (?, ?)";
@@ -182,7 +175,7 @@ async fn carts(session: &Session, select: &PreparedStatement) -> Result<Vec<(Vec
 #[tokio::test]
 async fn reads_of_the_scylla_driver_go_to_replicas() -> Result<()> {
     let cluster = five_nodes("routing")?;
-    let session = connect(&cluster).await?;
+    let session = cluster.scylla_session().await?;
     create_keyspace(&session, "app", "'class': 'NetworkTopologyStrategy', 'replication_factor': 3")
         .await?;
     run(&session, "CREATE TABLE app.simple (id text PRIMARY KEY, v int)").await?;
@@ -218,7 +211,7 @@ async fn reads_of_the_scylla_driver_go_to_replicas() -> Result<()> {
 #[tokio::test]
 async fn tokens_are_those_that_the_scylla_driver_computes() -> Result<()> {
     let cluster = five_nodes("tokens")?;
-    let session = connect(&cluster).await?;
+    let session = cluster.scylla_session().await?;
     create_keyspace(&session, "app", "'class': 'SimpleStrategy', 'replication_factor': 3").await?;
     run(&session, "CREATE TABLE app.composite (a int, b text, v int, PRIMARY KEY ((a, b)))")
         .await?;
@@ -248,7 +241,7 @@ async fn replica_lists_are_those_that_the_scylla_driver_computes() -> Result<()>
         builder = builder.set_on(node, &format!("node.rack={rack}"));
     }
     let cluster = builder.start()?;
-    let session = connect(&cluster).await?;
+    let session = cluster.scylla_session().await?;
     let keyspaces = [
         ("s1", "'class': 'SimpleStrategy', 'replication_factor': 1", simple(1)),
         ("s3", "'class': 'SimpleStrategy', 'replication_factor': 3", simple(3)),

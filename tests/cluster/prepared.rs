@@ -6,11 +6,9 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use harness::place::CQL_PORT;
 use harness::python::{self, Python};
 use harness::{Cluster, Reply};
 use scylla::client::session::Session;
-use scylla::client::session_builder::SessionBuilder;
 use scylla::statement::Consistency;
 use scylla::statement::Statement;
 use scylla::statement::prepared::PreparedStatement;
@@ -43,8 +41,7 @@ async fn columns(session: &Session, all: &PreparedStatement) -> Result<(Vec<Stri
 #[tokio::test]
 async fn the_scylla_driver_sees_the_current_columns_after_schema_changes() -> Result<()> {
     let cluster = Cluster::builder("prepared").start()?;
-    let contact = format!("{}:{CQL_PORT}", cluster.addresses()[0]);
-    let session = SessionBuilder::new().known_node(contact).build().await?;
+    let session = cluster.scylla_session().await?;
     run(&session, KEYSPACE).await?;
     run(&session, CHANGES[0].0).await?;
     let mut all = session.prepare("SELECT * FROM app.p WHERE k = ?").await?;

@@ -4,9 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context as _, Result};
 use harness::Cluster;
-use harness::place::CQL_PORT;
 use scylla::client::session::Session;
-use scylla::client::session_builder::SessionBuilder;
 use scylla::statement::batch::{Batch, BatchType};
 use scylla::{DeserializeRow, DeserializeValue, SerializeRow, SerializeValue};
 
@@ -81,8 +79,7 @@ async fn read(session: &Session) -> Result<Vec<Person>> {
 #[tokio::test]
 async fn structs_of_the_scylla_driver_are_rows_and_user_defined_types() -> Result<()> {
     let cluster = Cluster::builder("types_derived").nodes(1).seeds(0).start()?;
-    let contact = format!("{}:{CQL_PORT}", cluster.addresses()[0]);
-    let session = SessionBuilder::new().known_node(contact).build().await?;
+    let session = cluster.scylla_session().await?;
     for statement in SCHEMA {
         session.query_unpaged(statement, ()).await.context(statement)?;
     }

@@ -4,10 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use anyhow::{Context as _, Result, ensure};
-use harness::place::CQL_PORT;
 use harness::{Client, Cluster};
 use scylla::client::session::Session;
-use scylla::client::session_builder::SessionBuilder;
 use scylla::cluster::metadata::ColumnType;
 use scylla::deserialize::value::DeserializeValue;
 use scylla::serialize::value::SerializeValue;
@@ -44,8 +42,7 @@ impl<T: SerializeValue + for<'f, 'm> DeserializeValue<'f, 'm>> DriverValue for T
 
 impl RoundTrip {
     async fn begin(cluster: &Cluster, options: &'static str) -> Result<Self> {
-        let contact = format!("{}:{CQL_PORT}", cluster.addresses()[0]);
-        let session = SessionBuilder::new().known_node(contact).build().await?;
+        let session = cluster.scylla_session().await?;
         let keyspace = "CREATE KEYSPACE rust WITH replication = \
                         {'class': 'SimpleStrategy', 'replication_factor': 1}";
         session.query_unpaged(Statement::new(keyspace), ()).await?;

@@ -29,6 +29,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use scylla::client::session_builder::SessionBuilder;
 use tempfile::TempDir;
 
 use crate::address_map::{BEHIND_PROXIES, BehindProxies};
@@ -463,6 +464,12 @@ impl Cluster {
     pub fn through_proxies(&self) -> driver::Builder {
         let builder = driver::Session::builder().address_translator(Arc::new(BehindProxies));
         self.addresses().iter().map(IpAddr::to_string).fold(builder, driver::Builder::contact)
+    }
+
+    /// Connects the unmodified `scylla` driver, with its default settings, to the first node.
+    pub async fn scylla_session(&self) -> Result<scylla::client::session::Session> {
+        let contact = (self.nodes[0].address(), place::CQL_PORT).into();
+        Ok(SessionBuilder::new().known_node_addr(contact).build().await?)
     }
 
     /// Returns the problems in the status of the first node.
