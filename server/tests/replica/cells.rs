@@ -15,9 +15,7 @@ use schema::{
     KeyRange, Order, PartitionPrefix, ReplicaMutation, RowCopy, RowKey, TableEpoch,
 };
 use starling_server::faults::{Fault, Faults};
-use starling_server::replica::{
-    Apply, FetchFailure, IncomingRow, Missed, ReplicaPage, WriteFailure,
-};
+use starling_server::replica::{FetchFailure, IncomingRow, ReplicaPage, WriteFailure};
 use starling_server::store::commit::CommitError;
 use starling_server::store::engine::Family;
 use starling_server::store::simulated::Room;
@@ -63,14 +61,8 @@ fn stored(store: &Store, key: &RowKey) -> Option<Bytes> {
 }
 
 fn apply(store: &mut Store, rows: Vec<IncomingRow>) -> Result<(), Refused<WriteFailure>> {
-    let counters = std::sync::Arc::clone(&store.counters);
-    Ok(store.committer.run(Apply {
-        rows,
-        cause: Cause::Write,
-        missed: Missed::new(),
-        rule: SafeRule,
-        counters,
-    })??)
+    let apply = store.apply_mutation(rows, SafeRule);
+    Ok(store.committer.run(apply)??)
 }
 
 #[test]

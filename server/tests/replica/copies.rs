@@ -9,7 +9,7 @@ use repair::version::{
 };
 use schema::{Conflict, KeyRange, Order, ReplicaMutation};
 use starling_server::faults::Faults;
-use starling_server::replica::{FetchFailure, Missed, Replica, Stamp, StandInQuota, WriteFailure};
+use starling_server::replica::{FetchFailure, Replica, StandInQuota, WriteFailure};
 use starling_server::store::commit::{CommitError, Job, QueueLimits, queue};
 use starling_server::store::engine::Family;
 use starling_server::store::identity::EpochError;
@@ -43,15 +43,7 @@ fn writers_of_one_row_in_one_group_get_different_dots_and_one_fsync() {
         .map(|number| {
             let (key, write) = (key(1), insert(&number.to_string()));
             let changes = vec![ReplicaMutation::Versioned { key, write }];
-            Job::new(Stamp {
-                bytes_max: usize::MAX,
-                range_deletes: Arc::default(),
-                may_run: None,
-                changes,
-                missed: Missed::new(),
-                rule: SafeRule,
-                counters: Arc::clone(&store.counters),
-            })
+            Job::new(store.stamp_mutation(changes, SafeRule))
         })
         .unzip();
     store.committer.run_group(jobs).unwrap();

@@ -1,11 +1,9 @@
 //! Runs 64 writers through 20 power cuts. Acknowledged writes must survive, and the test must
 //! detect a commit loop that acknowledges before the fsync.
 
-use std::sync::Arc;
-
 use repair::version::{Change, Columns, Expiry, SafeRule, VersionVector};
 use starling_server::faults::{Fault, Faults};
-use starling_server::replica::{Missed, Stamp};
+use starling_server::replica::Stamp;
 use starling_server::store::commit::{Job, Mutation, Pending};
 
 use super::store::{Store, key, write};
@@ -32,17 +30,8 @@ fn one_round(store: &mut Store, round: u64, group: usize) -> Vec<u64> {
 fn job(store: &Store, row: u64) -> (Job, Pending<<Stamp as Mutation>::Answer>) {
     let insert = Change::Insert { columns: Columns::default(), marker: Expiry::Never };
     let write = write(&VersionVector::default(), insert);
-    let counters = Arc::clone(&store.counters);
     let changes = vec![schema::ReplicaMutation::Versioned { key: key(row), write }];
-    Job::new(Stamp {
-        changes,
-        missed: Missed::new(),
-        rule: SafeRule,
-        counters,
-        bytes_max: usize::MAX,
-        range_deletes: Arc::default(),
-        may_run: None,
-    })
+    Job::new(store.stamp_mutation(changes, SafeRule))
 }
 
 /// Returns the number of acknowledged rows that were lost, and the total acknowledged.

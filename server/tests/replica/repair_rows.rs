@@ -1,14 +1,11 @@
 //! Tests the repair of unreadable rows with data from another replica.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 use repair::cells::{self, Expiry, Ranges, WriteStamp, merge_encoded};
-use repair::changes::Cause;
 use repair::version::{Change, Columns, SafeRule, Siblings, VersionVector};
 use ring::Token;
 use schema::{PartitionPrefix, TableEpoch};
-use starling_server::replica::{Apply, IncomingRow, Missed, RepairRows, WriteFailure};
+use starling_server::replica::{IncomingRow, RepairRows, WriteFailure};
 use starling_server::store::engine::Family;
 
 use super::store::{Refused, Store, key, write};
@@ -73,10 +70,7 @@ fn repair_rows(store: &mut Store, key: &Bytes, operand: Vec<u8>) {
 fn repair_pieces<const N: usize>(store: &mut Store, key: &Bytes, pieces: [Vec<u8>; N]) {
     let read = |piece: Vec<u8>| IncomingRow::read(key.clone(), piece.into());
     let rows = pieces.map(|piece| read(piece).expect("it was just encoded")).into();
-    let counters = Arc::clone(&store.counters);
-    let apply =
-        Apply { rows, cause: Cause::Write, missed: Missed::new(), rule: SafeRule, counters };
-    let repair_rows = RepairRows { apply };
+    let repair_rows = RepairRows { apply: store.apply_mutation(rows, SafeRule) };
     store.committer.run(repair_rows).expect("the store is sound").expect("it is there");
 }
 

@@ -96,7 +96,17 @@ impl Store {
         changes: Vec<ReplicaMutation>,
         rule: R,
     ) -> Result<Vec<Stamped>, Refused<WriteFailure>> {
-        let stamp = Stamp {
+        let stamp = self.stamp_mutation(changes, rule);
+        Ok(self.committer.run(stamp)??.stamped.clone())
+    }
+
+    /// The mutation that stamps these changes, without limits.
+    pub(crate) fn stamp_mutation<R: ActorRule>(
+        &self,
+        changes: Vec<ReplicaMutation>,
+        rule: R,
+    ) -> Stamp<R> {
+        Stamp {
             changes,
             bytes_max: usize::MAX,
             range_deletes: Arc::default(),
@@ -104,8 +114,13 @@ impl Store {
             missed: Missed::new(),
             rule,
             counters: Arc::clone(&self.counters),
-        };
-        Ok(self.committer.run(stamp)??.stamped.clone())
+        }
+    }
+
+    /// The mutation that merges these rows of a client's write.
+    pub(crate) fn apply_mutation<R: ActorRule>(&self, rows: Vec<IncomingRow>, rule: R) -> Apply<R> {
+        let counters = Arc::clone(&self.counters);
+        Apply { rows, cause: Cause::Write, missed: Missed::new(), rule, counters }
     }
 
     #[expect(clippy::needless_pass_by_value, reason = "a message is consumed")]
@@ -118,13 +133,7 @@ impl Store {
         let rows = vec![
             IncomingRow::read(key.into(), incoming.encode().into()).expect("the row is valid"),
         ];
-        let apply = Apply {
-            rows,
-            cause: Cause::Write,
-            missed: Missed::new(),
-            rule,
-            counters: Arc::clone(&self.counters),
-        };
+        let apply = self.apply_mutation(rows, rule);
         Ok(self.committer.run(apply)??)
     }
 
