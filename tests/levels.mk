@@ -15,7 +15,7 @@ MAIN_PATHS := \
     batches::prepared_statements_and_texts \
     changes::each_kind_of_write \
     clients::the_python_driver_passes \
-    clients::the_scylla_driver_connects \
+    clients::the_scylla_driver_carries \
     clones::a_clone_runs \
     conditional::locks::a_lock_has_one_holder \
     conditional::statements::every_coordinator_executes \

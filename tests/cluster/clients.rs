@@ -18,7 +18,6 @@ use scylla::response::{PagingState, PagingStateResponse};
 use scylla::routing::Token;
 use scylla::statement::Statement;
 use scylla::statement::prepared::PreparedStatement;
-use scylla::value::CqlTimestamp;
 use uuid::Uuid;
 
 /// How many token-aware reads each driver does per kind of key.
@@ -46,61 +45,6 @@ async fn prepare(session: &Session, text: &str, level: Consistency) -> Result<Pr
 
 async fn create_keyspace(session: &Session, name: &str, replication: &str) -> Result<()> {
     run(session, &format!("CREATE KEYSPACE {name} WITH replication = {{{replication}}}")).await
-}
-
-type Thing = (
-    i32,
-    Option<i64>,
-    Option<String>,
-    Option<Vec<u8>>,
-    Option<bool>,
-    Option<Uuid>,
-    Option<CqlTimestamp>,
-    Option<BTreeSet<String>>,
-);
-
-fn things() -> [Thing; 3] {
-    let tags = BTreeSet::from(["a".to_owned(), "b".to_owned()]);
-    let uid = Uuid::from_u128(0x550e_8400_e29b_41d4_a716_4466_5544_0000);
-    let at = CqlTimestamp(981_173_106_789);
-    let full = (
-        1,
-        Some(i64::MIN),
-        Some("it's a ☃".to_owned()),
-        Some(vec![0, 255]),
-        Some(true),
-        Some(uid),
-        Some(at),
-        Some(tags),
-    );
-    let blank = (2, Some(0), Some(String::new()), Some(vec![]), Some(false), Some(uid), None, None);
-    [full, blank, (3, None, None, None, None, None, None, None)]
-}
-
-#[tokio::test]
-async fn the_scylla_driver_connects_creates_prepares_writes_and_reads() -> Result<()> {
-    let cluster = five_nodes("scylla")?;
-    let session = cluster.scylla_session().await?;
-    create_keyspace(&session, "app", "'class': 'NetworkTopologyStrategy', 'replication_factor': 3")
-        .await?;
-    run(
-        &session,
-        "CREATE TABLE app.things (id int PRIMARY KEY, big bigint, name text, raw blob, \
-         flag boolean, uid uuid, at timestamp, tags set<text>)",
-    )
-    .await?;
-    let insert = "INSERT INTO app.things (id, big, name, raw, flag, uid, at, tags) \
-                  VALUES (?, ?, ?, ?, ?, ?, ?, ?)";
-    let insert = prepare(&session, insert, Consistency::Quorum).await?;
-    let select = "SELECT id, big, name, raw, flag, uid, at, tags FROM app.things WHERE id = ?";
-    let select = prepare(&session, select, Consistency::Quorum).await?;
-    for thing in things() {
-        session.execute_unpaged(&insert, thing.clone()).await?;
-        let rows = session.execute_unpaged(&select, (thing.0,)).await?.into_rows_result()?;
-        assert_eq!(rows.single_row::<Thing>()?, thing);
-    }
-    drop(session);
-    cluster.finish()
 }
 
 #[tokio::test]

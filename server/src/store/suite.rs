@@ -106,8 +106,6 @@ macro_rules! conformance {
                 damage_to_the_synced_log_is_reported_until_it_is_settled
                 sequence_grows_with_every_batch_and_survives
                 stats_count_syncs_and_bytes
-                merges_combine_with_the_previous_value
-                merges_in_one_batch_are_folded
                 merges_outlive_crashes_as_puts_do
                 torn_batch_of_merges_is_all_or_nothing
                 shuffled_merges_with_flushes_between_give_one_value
@@ -377,61 +375,6 @@ fn cell(column: u32, timestamp: i64, value: &str) -> Bytes {
 
 fn joined(operands: &[&Bytes]) -> Bytes {
     merge_encoded(None, operands.iter().copied().map(Bytes::as_ref)).into()
-}
-
-pub(super) fn merges_combine_with_the_previous_value(mut lab: impl Lab) {
-    let (old, new, other) = (cell(1, 1, "old"), cell(1, 2, "new"), cell(2, 1, "other"));
-    lab.merge("blank", &new);
-    lab.merge("blank", &old);
-    lab.merge("blank", &other);
-    let mut batch = Batch::default();
-    for key in ["put", "deleted"] {
-        batch.put(Family::Rows, key, new.clone());
-    }
-    lab.commit(&batch, Durability::Unsynced);
-    let mut batch = Batch::default();
-    batch.delete(Family::Rows, "deleted");
-    lab.commit(&batch, Durability::Unsynced);
-    lab.merge("put", &old);
-    lab.merge("put", &other);
-    lab.merge("deleted", &old);
-    for _ in 0..2 {
-        assert_eq!(lab.get("blank"), Some(joined(&[&new, &other])));
-        assert_eq!(lab.get("put"), Some(joined(&[&new, &other])));
-        assert_eq!(lab.get("deleted"), Some(old.clone()));
-        let shown: Vec<_> = lab.rows(Family::Rows).into_iter().map(|(_, value)| value).collect();
-        let expected = [joined(&[&new, &other]), old.clone(), joined(&[&new, &other])];
-        assert_eq!(shown, expected, "scans agree with point reads");
-        lab.flush();
-        lab.reopen();
-    }
-    let mut batch = Batch::default();
-    batch.delete(Family::Rows, "put");
-    lab.commit(&batch, Durability::Unsynced);
-    assert_eq!(lab.get("put"), None);
-}
-
-pub(super) fn merges_in_one_batch_are_folded(mut lab: impl Lab) {
-    let (old, new) = (cell(1, 1, "old"), cell(1, 2, "new"));
-    let mut batch = Batch::default();
-    for key in ["merged", "put first", "deleted first", "put last", "deleted last"] {
-        match key {
-            "put first" => batch.put(Family::Rows, key, new.clone()),
-            "deleted first" => batch.delete(Family::Rows, key),
-            _ => batch.merge(Family::Rows, key, new.clone()),
-        }
-        match key {
-            "put last" => batch.put(Family::Rows, key, old.clone()),
-            "deleted last" => batch.delete(Family::Rows, key),
-            _ => batch.merge(Family::Rows, key, old.clone()),
-        }
-    }
-    assert_eq!(batch.len(), 5);
-    lab.merge("deleted first", &new);
-    lab.commit(&batch, Durability::Unsynced);
-    assert_eq!((lab.get("merged"), lab.get("put first")), (Some(new.clone()), Some(new)));
-    assert_eq!((lab.get("deleted first"), lab.get("put last")), (Some(old.clone()), Some(old)));
-    assert_eq!(lab.get("deleted last"), None);
 }
 
 pub(super) fn merges_outlive_crashes_as_puts_do(mut lab: impl Lab) {

@@ -90,42 +90,6 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn pages_together_are_the_partition_and_never_split_a_row(
-        versions in prop::collection::vec(0..5_usize, 0..12),
-        size in small(),
-        limit in prop::option::of(small()),
-        is_reverse: bool,
-        round_max in 1..6_usize,
-    ) {
-        let stored = Stored::partition(&versions);
-        let limit_text = limit.map(|limit| format!(" LIMIT {limit}")).unwrap_or_default();
-        // `lines.c` is declared DESC, so ASC is the reverse order.
-        let by = if is_reverse { "ASC" } else { "DESC" };
-        let text = format!("SELECT v FROM lines WHERE p = 1 ORDER BY c {by}{limit_text}");
-        let (pages, _) = stored.pages(&text, size, round_max);
-
-        let mut numbers: Vec<usize> = (0..versions.len()).collect();
-        if !is_reverse {
-            numbers.reverse();
-        }
-        let newest_first = |c: usize| (0..versions[c]).rev().map(move |n| format!("{c}.{n}"));
-        let all = numbers.into_iter().flat_map(newest_first);
-        let all: Vec<_> = all.take(limit.map_or(usize::MAX, |limit| limit as usize)).collect();
-        prop_assert_eq!(pages.concat(), all);
-
-        let row_of = |text: &String| text.split('.').next().unwrap().to_owned();
-        for (at, page) in pages.iter().enumerate() {
-            let is_one_row = page.iter().all(|text| row_of(text) == row_of(&page[0]));
-            prop_assert!(page.len() <= size as usize || is_one_row, "{:?}", page);
-            if let (Some(last), Some(next)) = (page.last(), pages.get(at + 1).and_then(|it| it.first())) {
-                prop_assert_ne!(row_of(last), row_of(next), "a row on two pages");
-            }
-            prop_assert!(!page.is_empty() || at + 1 == pages.len(), "only the last page may be empty");
-        }
-        prop_assert!(limit.is_some() || pages.last().unwrap().len() < size as usize);
-    }
-
-    #[test]
     fn count_reads_to_the_end_and_has_one_page(
         versions in prop::collection::vec(0..5_usize, 0..12), size in small(), round_max in 1..6_usize,
     ) {

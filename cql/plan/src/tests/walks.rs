@@ -307,6 +307,11 @@ proptest! {
                 prop_assert!(!is_split, "{}: a row on two pages", text);
             }
         }
+        if matches!(query.which, Which::Partition(..)) && query.per_partition.is_none() {
+            let (last, earlier) = pages.split_last().unwrap();
+            prop_assert!(!earlier.iter().any(Vec::is_empty), "only the last page may be empty");
+            prop_assert!(query.limit.is_some() || last.len() < size as usize);
+        }
     }
 
     #[test]

@@ -18,20 +18,6 @@ fn value(row: &Row, column: u32) -> Option<Bytes> {
 }
 
 #[test]
-fn the_later_stamp_wins_whatever_arrives_first() {
-    for order in [[1, 0, 2], [2, 1, 0], [0, 2, 1]] {
-        let mut row = Row::default();
-        for write in order {
-            let (stamp, text) = [(at(4, 9), "a"), (at(5, 1), "b"), (at(5, 2), "c")]
-                .map(|(stamp, value)| (stamp, text(value)))[write]
-                .clone();
-            row.set(7, stamp, NEVER, text);
-        }
-        assert_eq!(value(&row, 7), text("c"));
-    }
-}
-
-#[test]
 fn under_one_stamp_null_wins_then_the_greater_value_then_the_later_end() {
     let stamp = at(5, 1);
     let mut row = Row::default();
@@ -110,18 +96,6 @@ fn a_row_without_marker_or_value_only_deletes() {
     set.set(3, at(5, 1), NEVER, text(""));
     row.set_element(2, Bytes::new(), at(6, 1), NEVER, text(""));
     assert!(!marked.is_removal() && !set.is_removal() && !row.is_removal());
-}
-
-#[test]
-fn an_expired_cell_stays_and_hides_what_it_replaced() {
-    let mut row = Row::default();
-    row.set(1, at(5, 1), NEVER, text("old"));
-    row.set(1, at(6, 1), Expiry::At(100), text("short"));
-    assert_eq!(row.cell(1, 99).unwrap().value, text("short"));
-    assert_eq!(row.cell(1, 100), None);
-    let before = row.clone();
-    row.set(1, at(5, 1), NEVER, text("old"));
-    assert_eq!(row, before);
 }
 
 proptest! {

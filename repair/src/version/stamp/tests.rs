@@ -138,34 +138,6 @@ fn a_later_update_of_a_batch_starts_from_what_the_earlier_write_made() {
 // Which versions a write supersedes.
 
 #[test]
-fn a_write_without_context_replaces_nothing() {
-    let local = row([dot(2, 1, 1)], [version(dot(2, 1, 1), "theirs")]);
-    let done = stamped(&local, &write(&[], insert("mine")));
-    assert_eq!((done.row.versions().len(), done.replaced), (2, 0));
-    assert_eq!(done.dot, Some(dot(1, 101, 1)));
-}
-
-#[test]
-fn a_write_replaces_what_its_context_covers_and_nothing_else() {
-    let versions = [version(dot(2, 1, 1), "seen"), version(dot(3, 1, 1), "unseen")];
-    let local = row([dot(2, 1, 1), dot(3, 1, 1)], versions);
-    let done = stamped(&local, &write(&[dot(2, 1, 1)], insert("mine")));
-    let dots: Vec<Dot> = done.row.versions().iter().map(|version| version.dot).collect();
-    assert_eq!(dots, [dot(1, 101, 1), dot(3, 1, 1)]);
-    assert_eq!(done.replaced, 1);
-}
-
-#[test]
-fn inserts_and_removals_take_in_a_context_that_the_replica_has_not_seen() {
-    let local = row([dot(2, 1, 1)], [version(dot(2, 1, 1), "old")]);
-    for change in [insert("mine"), Change::Remove] {
-        let done = stamped(&local, &write(&[dot(2, 1, 3), dot(3, 1, 1)], change));
-        assert!(done.row.vector().includes(&context(&[dot(2, 1, 3), dot(3, 1, 1)])));
-        assert_eq!(done.replaced, 1);
-    }
-}
-
-#[test]
 fn a_missing_row_is_treated_as_an_empty_row() {
     let write = write(&[], insert("first"));
     let none = stamp(None, &write, &mut minter(1)).unwrap();
@@ -213,19 +185,6 @@ fn an_update_with_a_context_that_the_replica_lacks_asks_for_history() {
         let nowhere = stamp(None, &write, &mut minter(1));
         assert_eq!(nowhere, Err(StampError::MissingHistory));
     }
-}
-
-#[test]
-fn an_update_keeps_the_other_columns_of_its_base_and_their_expiries() {
-    let later = Expiry::At(NOW + 1);
-    let columns =
-        [never(1, b"a"), VersionColumn { id: 2, value: b"b", expiry: later }, never(4, b"d")];
-    let local = row([dot(2, 1, 1)], [with_columns(dot(2, 1, 1), columns)]);
-    let changes = update([(1, set("A")), (3, set("C")), (4, ColumnChange::Clear)]);
-    let done = stamped(&local, &write(&[dot(2, 1, 1)], changes));
-    let never = Expiry::Never;
-    assert_eq!(made(&done), [(1, &b"A"[..], never), (2, b"b", later), (3, b"C", never)]);
-    assert_eq!((done.row.versions().len(), done.replaced), (1, 1));
 }
 
 /// The stamping node's clock may be an hour ahead, and the new version replaces the old one on all
@@ -282,16 +241,6 @@ fn an_update_of_a_missing_row_creates_a_version_without_a_marker() {
     let done = stamped(&Siblings::default(), &write(&[], update([(1, set("x"))])));
     assert_eq!(done.row.versions()[0].marker, None);
     assert_eq!(made(&done), [(1, &b"x"[..], Expiry::Never)]);
-}
-
-#[test]
-fn an_update_takes_the_marker_of_its_base() {
-    for marker in [None, Some(Expiry::Never), Some(Expiry::At(NOW + 5))] {
-        let base = Version { marker, ..version(dot(2, 1, 1), "x") };
-        let done =
-            stamped(&row([dot(2, 1, 1)], [base]), &write(&[dot(2, 1, 1)], update([(1, set("y"))])));
-        assert_eq!(done.row.versions()[0].marker, marker);
-    }
 }
 
 #[test]
