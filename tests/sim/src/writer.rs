@@ -216,6 +216,13 @@ impl Writer {
         (self.connected, self.only) = (None, Some(node));
     }
 
+    /// Pins all clients to one coordinator.
+    pub(crate) fn pin_all(clients: &mut [Self], node: u8) {
+        for client in clients {
+            client.speak_to(node);
+        }
+    }
+
     /// Unpins the client.
     pub(crate) fn speak_to_all(&mut self) {
         (self.connected, self.only) = (None, None);

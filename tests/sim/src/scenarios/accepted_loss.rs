@@ -30,9 +30,7 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Result<()>
     let fit: Vec<_> = fit.collect();
     let (partition, stale, has) = testbed.pick(&fit)?;
     let rows = testbed.rows(partition, clients.len())?;
-    for client in &mut *clients {
-        client.speak_to(has);
-    }
+    Writer::pin_all(clients, has);
     testbed.part(&[stale], &[has, lost]);
     write(clients, &rows).await?;
     testbed.replace_node(lost, Removal::AcceptedLoss, STEP_MAX).await?;
@@ -42,8 +40,6 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Result<()>
     let moved = testbed.until(|now| placement(now).is_some_and(has_moved)).await;
     moved.context(NotReached("the end of the move"))?;
     testbed.until_known(&[stale]).await?;
-    for client in &mut *clients {
-        client.speak_to(stale);
-    }
+    Writer::pin_all(clients, stale);
     read(clients, &rows).await
 }

@@ -19,9 +19,7 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Result<()>
     let (all, stay) = lists(&after, partition).context("no keyspace")?;
     let drops = all.iter().copied().find(|node| !stay.contains(node)).context("all stay")?;
     let rows = testbed.rows(partition, clients.len())?;
-    for client in &mut *clients {
-        client.speak_to(drops);
-    }
+    Writer::pin_all(clients, drops);
     write(clients, &rows).await?;
     let metadata = testbed.metadata()?;
     let count = || testbed.count_at(&metadata, drops, &rows);

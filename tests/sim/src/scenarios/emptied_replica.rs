@@ -26,9 +26,7 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Result<()>
     let (roles, change) = Roles::find(testbed)?;
     let Roles { partition, stays, unasked: stale, leaves, other, .. } = roles;
     let rows = testbed.rows_of(&[Table::Merged], partition, clients.len())?;
-    for client in &mut *clients {
-        client.speak_to(leaves);
-    }
+    Writer::pin_all(clients, leaves);
     testbed.host(stale).set_room(Room::ReserveOnly);
     write(clients, &rows).await?;
     testbed.pause(DELIVERED_AFTER).await;

@@ -35,9 +35,7 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Result<()>
     let fitting: Vec<Roles> = fitting.collect();
     let Roles { partition, lacks, has, leaves, come } = testbed.pick(&fitting)?;
     let rows = testbed.rows(partition, clients.len())?;
-    for client in &mut *clients {
-        client.speak_to(has);
-    }
+    Writer::pin_all(clients, has);
     testbed.host(lacks).set_room(Room::ReserveOnly);
     write(clients, &rows).await?;
     testbed.host(lacks).set_room(Room::Ample);
@@ -60,9 +58,7 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Result<()>
     testbed.until_held(partition, &[has, come[0], come[1]]).await?;
     testbed.until_known(&come).await?;
     testbed.part(&come, &[lacks, has, leaves]);
-    for client in &mut *clients {
-        client.speak_to(come[0]);
-    }
+    Writer::pin_all(clients, come[0]);
     read(clients, &rows).await
 }
 

@@ -33,17 +33,13 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Result<()>
     let fit: Vec<_> = fit.collect();
     let (partition, stays, leave) = testbed.pick(&fit)?;
     let rows = testbed.rows(partition, clients.len())?;
-    for client in &mut *clients {
-        client.speak_to(leave[0]);
-    }
+    Writer::pin_all(clients, leave[0]);
     testbed.host(stays).set_room(Room::ReserveOnly);
     write(clients, &rows).await?;
     testbed.host(stays).set_room(Room::Ample);
     testbed.part(&[stays], &leave);
     testbed.order(stays, change);
     testbed.finish_blocked_move(partition, &[stays]).await?;
-    for client in &mut *clients {
-        client.speak_to(stays);
-    }
+    Writer::pin_all(clients, stays);
     read(clients, &rows).await
 }

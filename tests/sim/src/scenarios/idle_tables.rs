@@ -27,9 +27,7 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Result<()>
     let rows = testbed.rows(partition, 2 * clients.len())?;
     let (rows, others) = rows.split_at(clients.len());
     sleep(IDLE).await;
-    for client in &mut *clients {
-        client.speak_to(ahead);
-    }
+    Writer::pin_all(clients, ahead);
     write(clients, rows).await?;
     testbed.host(behind).set_room(Room::ReserveOnly);
     write(clients, rows).await?;

@@ -33,9 +33,7 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Result<()>
     let (roles, change) = Roles::find_where(testbed, suits).or_else(|_| Roles::find(testbed))?;
     let Roles { partition, stays, unasked, leaves, comes, other } = roles;
     let rows = testbed.rows(partition, clients.len())?;
-    for client in &mut *clients {
-        client.speak_to(unasked);
-    }
+    Writer::pin_all(clients, unasked);
     testbed.order(other, change);
     testbed.until_joint(partition).await?;
     let joint_since = testbed.metadata()?.epoch();
@@ -60,8 +58,6 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Result<()>
     let (_, is_held) = join(join_all(writes), moved).await;
     testbed.host(leaves).slow_down(Duration::ZERO);
     is_held?;
-    for client in &mut *clients {
-        client.speak_to(stays);
-    }
+    Writer::pin_all(clients, stays);
     read(clients, &rows).await
 }

@@ -53,9 +53,7 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Result<()>
     let rows = testbed.rows_of(tables, partition, clients.len())?;
     testbed.part(&[down], &all);
     testbed.pause(DEAD_AFTER).await;
-    for client in &mut *clients {
-        client.speak_to(leaves);
-    }
+    Writer::pin_all(clients, leaves);
     if testbed.is_merging {
         // A stand-in stamps a write only if no node that it reaches can reach a replica.
         testbed.part(&[leaves], &all);
@@ -75,9 +73,7 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Result<()>
     testbed.until_known(&[leaves]).await?;
     testbed.pause(APART).await;
     testbed.join(&[leaves], &living);
-    for client in &mut *clients {
-        client.speak_to(living[0]);
-    }
+    Writer::pin_all(clients, living[0]);
     let hands_over = Some(&Leaving::Decommissioning);
     for _ in 0..STEPS_TO_GO {
         if testbed.until(|now| now.value.leaving.get(&leaving) != hands_over).await.is_some() {

@@ -27,9 +27,7 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Result<()>
     let (partition, replicas) = testbed.any_partition()?;
     let coordinator = non_replica(replicas);
     let rows = testbed.rows_of(&[Table::Hits], partition, clients.len())?;
-    for client in &mut *clients {
-        client.speak_to(coordinator);
-    }
+    Writer::pin_all(clients, coordinator);
     for replica in replicas {
         read(clients, &rows).await?;
         testbed.slow_down(&replicas, SLOW_DISK);

@@ -17,9 +17,7 @@ use crate::writer::Writer;
 pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Result<()> {
     let (partition, replicas @ [stamper, ..]) = testbed.any_partition()?;
     let rows = testbed.rows_of(&[Table::Flock], partition, clients.len())?;
-    for client in &mut *clients {
-        client.speak_to(stamper);
-    }
+    Writer::pin_all(clients, stamper);
     write(clients, &rows).await?;
     testbed.pause(SENT_AFTER).await;
     testbed.slow_down(&[stamper], HANGS);

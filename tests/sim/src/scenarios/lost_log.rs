@@ -24,9 +24,7 @@ const UNDELIVERED_AFTER: Duration = Duration::from_secs(5);
 pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Result<()> {
     let mut rest: Vec<u8> = (0..NODES).collect();
     let pair = [(); 2].map(|()| rest.swap_remove(testbed.random.below(rest.len())));
-    for client in &mut *clients {
-        client.speak_to(pair[0]);
-    }
+    Writer::pin_all(clients, pair[0]);
     testbed.part(&pair, &rest);
     join_all(clients.iter_mut().map(Writer::write_pair)).await;
     let lost = pair[usize::from(testbed.random.below(4) > 0)];

@@ -40,9 +40,7 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Result<()>
             .ledger
             .record_violation("a repeated increment failed although all nodes work".to_owned());
     }
-    for writer in &mut *writers {
-        writer.speak_to(stamper);
-    }
+    Writer::pin_all(writers, stamper);
     write(writers, &rows).await?;
     read(readers, &rows).await
 }

@@ -25,9 +25,7 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Result<()>
     let (roles, change) = Roles::find(testbed)?;
     let Roles { partition, stays, unasked, leaves, comes, other } = roles;
     let rows = testbed.rows(partition, clients.len())?;
-    for client in &mut *clients {
-        client.speak_to(stays);
-    }
+    Writer::pin_all(clients, stays);
     write(clients, &rows).await?;
     testbed.order(other, change);
     let metadata = testbed.metadata()?;

@@ -37,9 +37,7 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Result<()>
     let Roles { partition, stays, leave, come } = roles;
     let mut rows = testbed.rows(partition, 2 * clients.len())?;
     let older = rows.split_off(clients.len());
-    for client in &mut *clients {
-        client.speak_to(leave[0]);
-    }
+    Writer::pin_all(clients, leave[0]);
     testbed.host(leave[1]).set_room(Room::ReserveOnly);
     write(clients, &older).await?;
     testbed.pause(FETCHED_AFTER).await;
@@ -84,9 +82,7 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Result<()>
     testbed.part(&come, &[stays, leave[0], leave[1]]);
     make_room();
     is_held.and(is_known)?;
-    for client in &mut *clients {
-        client.speak_to(come[0]);
-    }
+    Writer::pin_all(clients, come[0]);
     read(clients, &rows).await?;
     ensure!(is_written && is_joint, NotReached("a partial write in the joint state"));
     Ok(())

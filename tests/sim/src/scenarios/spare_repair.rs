@@ -21,9 +21,7 @@ const HANGS: Duration = Duration::from_secs(2);
 pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Result<()> {
     let (partition, [ahead, broken, spare]) = testbed.any_partition()?;
     let rows = testbed.rows(partition, clients.len())?;
-    for client in &mut *clients {
-        client.speak_to(ahead);
-    }
+    Writer::pin_all(clients, ahead);
     for node in [broken, spare] {
         testbed.host(node).set_room(Room::ReserveOnly);
     }
@@ -38,9 +36,7 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Result<()>
     testbed.part(&[ahead], &[broken, spare]);
     testbed.host(broken).slow_down(Duration::ZERO);
     testbed.host(broken).set_room(Room::Ample);
-    for client in &mut *clients {
-        client.speak_to(spare);
-    }
+    Writer::pin_all(clients, spare);
     testbed.pause(HANGS).await;
     read(clients, &rows).await
 }

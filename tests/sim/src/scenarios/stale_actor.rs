@@ -25,9 +25,7 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Result<()>
     let (partition, replicas @ [one, other, stale]) = testbed.any_partition()?;
     let coordinator = non_replica(replicas);
     let rows = testbed.rows_of(&[Table::Flock], partition, clients.len())?;
-    for client in &mut *clients {
-        client.speak_to(coordinator);
-    }
+    Writer::pin_all(clients, coordinator);
     write_batches(testbed, clients, &rows).await;
     testbed.part(&[stale], &[one, other]);
     testbed.host(stale).set_room(Room::ReserveOnly);

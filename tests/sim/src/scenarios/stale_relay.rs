@@ -17,9 +17,7 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Result<()>
     let (Roles { partition, stays, unasked, leaves, comes, other }, change) = Roles::find(testbed)?;
     let rows = testbed.rows(partition, 2 * clients.len())?;
     let (streamed, missed) = rows.split_at(clients.len());
-    for client in &mut *clients {
-        client.speak_to(stays);
-    }
+    Writer::pin_all(clients, stays);
     write(clients, streamed).await?;
     testbed.pause(FETCHED_AFTER).await;
     testbed.host(leaves).set_room(Room::ReserveOnly);

@@ -29,9 +29,7 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Result<()>
     testbed.until_at_most(STEP_MAX, has_streamed).await.context(NotReached("the pre-copy"))?;
     testbed.pause(FETCHED_AFTER).await;
     testbed.part(&[comes], &[leaves]);
-    for client in &mut *clients {
-        client.speak_to(unasked);
-    }
+    Writer::pin_all(clients, unasked);
     testbed.host(stays).set_room(Room::ReserveOnly);
     write(clients, &rows).await?;
     testbed.pause(SENT_AFTER).await;
@@ -41,8 +39,6 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Result<()>
     testbed.fabric.break_between(address(comes), address(leaves));
     testbed.join(&[comes], &[stays, unasked, other]);
     testbed.finish_blocked_move(partition, &[stays, unasked, comes]).await?;
-    for client in &mut *clients {
-        client.speak_to(stays);
-    }
+    Writer::pin_all(clients, stays);
     read(clients, &rows).await
 }

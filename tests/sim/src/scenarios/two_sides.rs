@@ -25,12 +25,8 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Result<()>
     let rows = testbed.rows(partition, 2 * ROWS)?;
     let (old_rows, new_rows) = rows.split_at(ROWS);
     let (old_side, new_side) = clients.split_at_mut(ROWS);
-    for client in &mut *old_side {
-        client.speak_to(unasked);
-    }
-    for client in &mut *new_side {
-        client.speak_to(stays);
-    }
+    Writer::pin_all(old_side, unasked);
+    Writer::pin_all(new_side, stays);
     testbed.order(other, change);
     testbed.until_joint(partition).await?;
     testbed.part(&[unasked], &[stays, leaves, comes, other]);
