@@ -15,8 +15,7 @@ use plan::{self, BindContext, ClientDriver, Limits, LocalNode, Plan, Prepared};
 use repair::cells::{self, WriteStamp};
 use repair::changes::Cause;
 use repair::version::{
-    Change, Columns, EpochSource, Expiry, Minter, SafeRule, SiblingLimits, Siblings, VersionColumn,
-    VersionVector, Write, stamp,
+    Change, Columns, EpochSource, Expiry, Minter, SafeRule, Siblings, VersionColumn, Write, stamp,
 };
 use ring::register::{Acceptors, ChangeId, Stores};
 use ring::{HostId, StoreId, Token};
@@ -87,8 +86,7 @@ fn stamped(store: u128, row: Option<&Siblings>) -> Siblings {
     let column = VersionColumn { id: 1, value: &[7; 200], expiry: Expiry::Never };
     let columns = Columns::from_iter([column]);
     let change = Change::Insert { columns, marker: Expiry::Never };
-    let (context, limits) = (VersionVector::default(), SiblingLimits::default());
-    let write = Write { context, spared: Vec::new(), change, now: 0, write_time: 1, limits };
+    let write = Write::blind(change, 1);
     stamp(row, &write, &mut minter).expect("an insert always succeeds").row
 }
 

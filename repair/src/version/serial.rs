@@ -110,18 +110,12 @@ impl EpochSource for SerialEpoch {
 #[cfg(test)]
 mod tests {
     use super::super::samples::{dot, minter, row, version};
-    use super::super::{Change, Columns, Expiry, SiblingLimits, VersionVector};
+    use super::super::{Change, Columns, Expiry};
     use super::*;
 
     fn insert(write_time: i64) -> Write {
-        Write {
-            context: VersionVector::default(),
-            spared: Vec::new(),
-            change: Change::Insert { columns: Columns::default(), marker: Expiry::Never },
-            now: 0,
-            write_time,
-            limits: SiblingLimits::default(),
-        }
+        let insert = Change::Insert { columns: Columns::default(), marker: Expiry::Never };
+        Write::blind(insert, write_time)
     }
 
     fn actor(cluster: u128, table: u32, table_epoch: u32) -> Actor {

@@ -27,6 +27,12 @@ pub struct Write {
 }
 
 impl Write {
+    /// Returns a write without a context and with the default limits. Its `now` is 0.
+    pub fn blind(change: Change, write_time: i64) -> Self {
+        let (context, limits) = (VersionVector::default(), SiblingLimits::default());
+        Self { context, spared: Vec::new(), change, now: 0, write_time, limits }
+    }
+
     /// Whether this is an UPDATE of a siblings table without a context. It copies the other columns
     /// from the newest version, so the stamping node must know whether that was deleted.
     pub fn builds_on_newest(&self) -> bool {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use repair::changes::Cause;
-use repair::version::{self, ActorRule, SiblingLimits, Siblings, Stamped, VersionVector, Write};
+use repair::version::{self, ActorRule, Siblings, Stamped, VersionVector, Write};
 use ring::{StoreId, Token};
 use schema::{ReplicaMutation, RowKey, TableEpoch};
 use starling_server::faults::Faults;
@@ -21,15 +21,7 @@ pub(crate) fn key(number: u64) -> RowKey {
 
 /// A write with this causal context, at time 0.
 pub(crate) fn write(context: &VersionVector, change: version::Change) -> Write {
-    let context = context.clone();
-    Write {
-        context,
-        spared: Vec::new(),
-        change,
-        now: 0,
-        write_time: 0,
-        limits: SiblingLimits::default(),
-    }
+    Write { context: context.clone(), ..Write::blind(change, 0) }
 }
 
 /// A store whose commit loop the test runs step by step.

@@ -31,8 +31,7 @@ impl Sent {
             origin: self.origin,
             ..CellWrite::new(RowEdit::Update, false)
         };
-        let (context, change) = (VersionVector::default(), Change::Cells(Box::new(cells)));
-        let write = Write { context, spared: Vec::new(), change, now: 0, write_time: 1, limits };
+        let write = Write { limits, ..Write::blind(Change::Cells(Box::new(cells)), 1) };
         stamp(Some(row), &write, &mut minter(self.replica as u128 + 1))
     }
 

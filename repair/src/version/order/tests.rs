@@ -8,7 +8,7 @@ use proptest::prelude::*;
 
 use super::super::samples::minter;
 use super::super::{
-    CellEdit, CellWrite, Change, ListEnd, Replaceable, SiblingLimits, VersionVector, Write, stamp,
+    CellEdit, CellWrite, Change, ListEnd, Replaceable, VersionVector, Write, stamp,
 };
 use super::*;
 use crate::renumber::renumber;
@@ -91,9 +91,7 @@ fn after(row: &Siblings, store: u128, cells: CellWrite, origin: (u64, i64, i64))
     let (client, timestamp_us, arrived_us) = origin;
     let origin = Some(Origin { client: ClientId(client), timestamp_us, arrived_us, clock: None });
     let change = Change::Cells(Box::new(CellWrite { origin, ..cells }));
-    let (context, limits) = (VersionVector::default(), SiblingLimits::default());
-    let write =
-        Write { context, spared: Vec::new(), change, now: 0, write_time: arrived_us, limits };
+    let write = Write::blind(change, arrived_us);
     stamp(Some(row), &write, &mut minter(store)).unwrap().row
 }
 

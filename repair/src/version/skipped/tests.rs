@@ -4,7 +4,7 @@ use proptest::prelude::*;
 
 use super::super::samples::{minter, siblings};
 use super::super::{
-    CellWrite, Change, ClientId, ListEnd, Origin, Replaceable, SiblingLimits, Stamped, apply, stamp,
+    CellWrite, Change, ClientId, ListEnd, Origin, Replaceable, Stamped, apply, stamp,
 };
 use super::*;
 
@@ -51,15 +51,7 @@ fn write() -> impl Strategy<Value = Write> {
         let (has_context, new) = (kind == 1, CellWrite::new(row, true));
         let cells =
             CellWrite { edits, expiry, has_context, origin, replaceable: Replaceable::All, ..new };
-        let (context, limits) = (VersionVector::default(), SiblingLimits::default());
-        Write {
-            context,
-            spared: Vec::new(),
-            change: Change::Cells(Box::new(cells)),
-            now: 4,
-            write_time,
-            limits,
-        }
+        Write { now: 4, ..Write::blind(Change::Cells(Box::new(cells)), write_time) }
     })
 }
 
@@ -162,9 +154,7 @@ fn adding(keys: Range<usize>) -> Write {
     };
     let edits = keys.map(element).collect();
     let cells = CellWrite { edits, ..CellWrite::new(RowEdit::Update, false) };
-    let (context, limits) = (VersionVector::default(), SiblingLimits::default());
-    let change = Change::Cells(Box::new(cells));
-    Write { context, spared: Vec::new(), change, now: 0, write_time: 1, limits }
+    Write::blind(Change::Cells(Box::new(cells)), 1)
 }
 
 fn set_of(len: usize) -> Bytes {

@@ -16,15 +16,7 @@ fn context(dots: &[Dot]) -> VersionVector {
 }
 
 fn write(context_dots: &[Dot], change: Change) -> Write {
-    let context = context(context_dots);
-    Write {
-        context,
-        spared: Vec::new(),
-        change,
-        now: NOW,
-        write_time: NOW,
-        limits: SiblingLimits::default(),
-    }
+    Write { context: context(context_dots), now: NOW, ..Write::blind(change, NOW) }
 }
 
 fn insert(text: &str) -> Change {

@@ -37,15 +37,7 @@ fn entry(key: &'static str, value: Option<&'static str>) -> (u32, CellEdit) {
 }
 
 fn write(cells: CellWrite, write_time: i64) -> Write {
-    let (context, limits) = (VersionVector::default(), SiblingLimits::default());
-    Write {
-        context,
-        spared: Vec::new(),
-        change: Change::Cells(Box::new(cells)),
-        now: 0,
-        write_time,
-        limits,
-    }
+    Write::blind(Change::Cells(Box::new(cells)), write_time)
 }
 
 fn with_context(cells: CellWrite, context: &VersionVector) -> Write {

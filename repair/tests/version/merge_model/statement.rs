@@ -1,9 +1,7 @@
 //! The random statements of the model.
 
 use bytes::Bytes;
-use starling_repair::version::{
-    CellEdit, CellWrite, Change, RowEdit, SiblingLimits, Siblings, VersionVector, Write,
-};
+use starling_repair::version::{CellEdit, CellWrite, Change, RowEdit, Siblings, Write};
 
 use crate::random::Random;
 
@@ -82,13 +80,6 @@ impl Statement {
         cells
             .edits
             .extend((self.delta != 0).then_some((COUNTER, CellEdit::Add(self.delta.into()))));
-        Write {
-            context: VersionVector::default(),
-            spared: Vec::new(),
-            change: Change::Cells(Box::new(cells)),
-            now: 0,
-            write_time: time,
-            limits: SiblingLimits::default(),
-        }
+        Write::blind(Change::Cells(Box::new(cells)), time)
     }
 }
