@@ -470,14 +470,7 @@ mod tests {
         let cluster = Cluster::new(host(1));
         let [old, new]: [SocketAddr; 2] =
             ["10.0.0.1:7000", "10.0.0.2:7000"].map(|it| it.parse().unwrap());
-        let member = Member {
-            host: host(2),
-            store: StoreId(2),
-            internode: old,
-            cql: old,
-            datacenter: "d".to_owned(),
-            rack: "r".to_owned(),
-        };
+        let member = Member { store: StoreId(2), internode: old, ..schema::testing::member(2) };
         assert_eq!(cluster.addresses_of(&member).collect::<Vec<_>>(), [old]);
         cluster.note_store_address(StoreId(2), old);
         assert_eq!(cluster.addresses_of(&member).collect::<Vec<_>>(), [old]);

@@ -28,8 +28,7 @@ const TIME: Duration = Duration::from_secs(15);
 const APART: Duration = Duration::from_millis(2_500);
 const TOGETHER: Duration = Duration::from_secs(1);
 
-const DEFINITIONS: &[&str] = &[
-    "CREATE KEYSPACE app WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}",
+const TABLES: &[&str] = &[
     "CREATE TABLE app.causal (k int PRIMARY KEY, name text)",
     "CREATE TABLE app.plain (k int PRIMARY KEY, name text)",
 ];
@@ -38,8 +37,7 @@ const DEFINITIONS: &[&str] = &[
 fn a_causal_session_never_reads_stale_data_at_one_and_a_plain_one_does() -> Result<()> {
     let mut chance = TestRng::asked_for("GUARANTEES_SEED", "the sessions")?;
     let builder = Cluster::builder("guarantees").shipped_timeouts().nodes(NODES).behind_proxies();
-    let cluster = builder.start()?;
-    cluster.define(DEFINITIONS)?;
+    let cluster = builder.start_app(TABLES)?;
     let runtime = Runtime::new()?;
     let session = runtime.block_on(connect(&cluster))?;
 

@@ -8,8 +8,7 @@ use anyhow::{Result, ensure};
 use harness::cql::blob_literal;
 use harness::{Client, Cluster, Consistency, admin, threads, wait};
 
-const DEFINITIONS: &[&str] = &[
-    "CREATE KEYSPACE app WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}",
+const TABLES: &[&str] = &[
     "CREATE TABLE app.siblings (p int, part int, PRIMARY KEY (p))",
     "CREATE TABLE app.cells (p int, part int, PRIMARY KEY (p)) WITH conflict = 'lww'",
 ];
@@ -86,8 +85,7 @@ fn replayed(cluster: &Cluster) -> Result<u64> {
 
 #[test]
 fn a_batch_is_whole_soon_after_its_coordinator_was_killed() -> Result<()> {
-    let mut cluster = Cluster::builder("logged").shipped_timeouts().nodes(4).start()?;
-    cluster.define(DEFINITIONS)?;
+    let mut cluster = Cluster::builder("logged").shipped_timeouts().nodes(4).start_app(TABLES)?;
     let mut acknowledged = Vec::new();
     for kill in 0..KILLS_MAX {
         if kill >= KILLS && replayed(&cluster)? > 0 {
@@ -116,7 +114,7 @@ fn a_data_center_without_replicas_replays_batches_of_a_local_level() -> Result<(
     let mut cluster = builder.set_on(0, "node.datacenter=near").start()?;
     cluster.define(&["CREATE KEYSPACE app WITH replication = \
                       {'class': 'NetworkTopologyStrategy', 'near': 1}"])?;
-    cluster.define(&DEFINITIONS[1..])?;
+    cluster.define(TABLES)?;
     let mut kills = 0;
     while replayed(&cluster)? == 0 {
         ensure!(kills < KILLS_MAX, "no batch was replayed after {kills} kills");
@@ -147,8 +145,7 @@ fn rewrite_hot_row(mut client: Client) -> Result<usize> {
 
 #[test]
 fn concurrent_batches_on_one_row_keep_its_context_small() -> Result<()> {
-    let mut cluster = Cluster::builder("logged-hot").nodes(3).start()?;
-    cluster.define(DEFINITIONS)?;
+    let mut cluster = Cluster::builder("logged-hot").nodes(3).start_app(TABLES)?;
     let node = &cluster.nodes()[0];
     node.client()?.run("INSERT INTO app.siblings (p) VALUES (0)")?;
     let clients = (0..32).map(|_| node.client()).collect::<Result<Vec<_>>>()?;

@@ -129,28 +129,19 @@ pub(super) fn restore(next: &mut ClusterMetadata, stored: &Table) -> Result<(), 
 
 #[cfg(test)]
 mod tests {
-    use ring::Strategy;
     use ring::register::ChangeId;
     use types::{CqlType, Order};
 
     use super::super::{Alteration, ChangeDeclined, MetadataChange};
     use super::*;
-    use crate::testing::{after, create_rich_table, create_table, create_type, founded, keyspace};
+    use crate::testing::{
+        after, alter_table, create_keyspace, create_rich_table, create_table, create_type, founded,
+    };
 
     /// A cluster with the table `app.t (k int PRIMARY KEY, v text)`, after `alterations`.
     fn cluster(alterations: &[Alteration]) -> ClusterMetadata {
-        let strategy = Strategy::Simple { replication_factor: 1 };
-        let keyspace = keyspace("app", strategy);
-        let alter = |alteration: &Alteration| MetadataChange::AlterTable {
-            keyspace: "app".to_owned(),
-            name: "t".to_owned(),
-            alteration: alteration.clone(),
-            if_exists: false,
-        };
-        let made = [
-            MetadataChange::CreateKeyspace { keyspace, if_not_exists: false },
-            create_table(false),
-        ];
+        let alter = |alteration: &Alteration| alter_table("t", alteration.clone());
+        let made = [create_keyspace("app", 1), create_table(false)];
         let changes = made.into_iter().chain(alterations.iter().map(alter));
         changes.fold(founded(1), |value, change| change.apply(&value, ChangeId(1)).unwrap())
     }

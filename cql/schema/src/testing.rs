@@ -76,6 +76,17 @@ pub fn create_keyspace(name: &str, replication_factor: u8) -> MetadataChange {
     MetadataChange::CreateKeyspace { keyspace, if_not_exists: false }
 }
 
+/// Changes only the replication of the keyspace `app`.
+pub fn alter_replication(strategy: Strategy) -> MetadataChange {
+    MetadataChange::AlterKeyspace {
+        name: "app".to_owned(),
+        strategy: Some(strategy),
+        durable_writes: None,
+        conflict: None,
+        sloppy_quorum: None,
+    }
+}
+
 /// Alters a table of the keyspace `app`.
 pub fn alter_table(name: &str, alteration: Alteration) -> MetadataChange {
     let keyspace = "app".to_owned();

@@ -372,7 +372,7 @@ fn groups(snapshot: &Snapshot, rows: Vec<(RowKey, Bytes)>) -> Vec<Group> {
 pub(super) mod tests {
     use repair::cells::{Ranges, Row};
     use ring::register::ChangeId;
-    use schema::testing::{after, create_keyspace, create_table, founded};
+    use schema::testing::{after, alter_table, create_keyspace, create_table, founded};
     use schema::{Alteration, ColumnKind};
     use types::CqlType;
 
@@ -411,12 +411,7 @@ pub(super) mod tests {
 
     #[test]
     fn a_column_that_was_added_again_is_restored_only_into_a_truncated_table() {
-        let alter = |alteration| MetadataChange::AlterTable {
-            keyspace: "app".to_owned(),
-            name: "t".to_owned(),
-            alteration,
-            if_exists: false,
-        };
+        let alter = |alteration| alter_table("t", alteration);
         let (stored, v) = (stored(), "v".to_owned());
         let table = &stored.schema.keyspaces["app"].tables["t"];
         for (ty, epoch, can_renumber, columns) in [

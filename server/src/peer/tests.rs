@@ -51,17 +51,8 @@ struct Local {
 
 impl Handshake for Local {
     fn hello(&self, class: Class) -> Hello {
-        Hello {
-            protocol: PROTOCOL,
-            cluster_name: self.name.to_owned(),
-            cluster_id: self.cluster_id,
-            host: self.host,
-            store: StoreId(1),
-            internode: ([127, 0, 0, 1], 1).into(),
-            epoch: 0,
-            wall_us: 0,
-            class,
-        }
+        let fixed = FixedHello(self.host, StoreId(1), ([127, 0, 0, 1], 1).into()).hello(class);
+        Hello { cluster_name: self.name.to_owned(), cluster_id: self.cluster_id, ..fixed }
     }
 
     fn met(&self, _: &Hello) {}

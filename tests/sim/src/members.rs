@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use ring::{HostId, Strategy};
+use schema::testing::alter_replication;
 use schema::{Leaving, MetadataChange, Snapshot, WEIGHT};
 use server::store::simulated::MemoryDisk;
 use turmoil::Sim;
@@ -118,13 +119,7 @@ impl Members {
         let Some(factor) = others.get(world.random.below(others.len())) else { return false };
         world.record.note_at(now, format_args!("replication factor {factor} through {asked}"));
         let strategy = Strategy::Simple { replication_factor: *factor };
-        world.host(asked).order(MetadataChange::AlterKeyspace {
-            name: KEYSPACE.to_owned(),
-            strategy: Some(strategy),
-            durable_writes: None,
-            conflict: None,
-            sloppy_quorum: None,
-        });
+        world.host(asked).order(alter_replication(strategy));
         true
     }
 

@@ -65,6 +65,7 @@ use anyhow::{Context as _, Result, anyhow, bail};
 use futures::future::{TryFutureExt as _, join_all};
 use ring::register::ChangeId;
 use ring::{HostId, PartitionId, Placement, Strategy, Token};
+use schema::testing::alter_replication;
 use schema::{Conflict, Member, MetadataChange, RowCopy, Snapshot};
 use server::clock::Random;
 use server::store::simulated::Room;
@@ -563,13 +564,7 @@ pub(crate) fn replicas(hosts: &[Rc<Host>], ledger: &Ledger) -> Vec<u8> {
 
 /// Returns the metadata change that sets the replication factor.
 fn copies_of_all(replication_factor: u8) -> MetadataChange {
-    MetadataChange::AlterKeyspace {
-        name: KEYSPACE.to_owned(),
-        strategy: Some(Strategy::Simple { replication_factor }),
-        durable_writes: None,
-        conflict: None,
-        sloppy_quorum: None,
-    }
+    alter_replication(Strategy::Simple { replication_factor })
 }
 
 /// Makes each client write one of the rows, until at least one write is acknowledged.

@@ -9,7 +9,8 @@ use ring::register::ChangeId;
 use ring::{HostId, StoreId, Strategy};
 
 use crate::testing::{
-    after, create_keyspace, create_rich_table, create_type, founded, golden, keyspace, member,
+    after, alter_replication, create_keyspace, create_rich_table, create_type, founded, golden,
+    keyspace, member,
 };
 use crate::tests::refusal;
 use crate::{
@@ -214,13 +215,7 @@ fn the_last_half_of_a_data_center_is_removed_only_if_its_loss_is_accepted() {
         let factors = [(member(1).datacenter, 3), ("south".to_owned(), south)];
         Strategy::NetworkTopology(factors.into_iter().filter(|(_, it)| *it > 0).collect())
     };
-    let alter = |south| MetadataChange::AlterKeyspace {
-        name: "app".to_owned(),
-        strategy: Some(replication(south)),
-        durable_writes: None,
-        conflict: None,
-        sloppy_quorum: None,
-    };
+    let alter = |south| alter_replication(replication(south));
     let join = |it| MetadataChange::Join(Member { datacenter: "south".to_owned(), ..member(it) });
     let both = carried_out(after(cluster(3), &[alter(0), join(4), join(5), alter(2)]));
     let half = after(both, &[alter(0), lost(4, false)]);
@@ -240,13 +235,7 @@ fn an_accepted_loss_gives_up_no_member_whose_rows_can_be_rebuilt() {
 
 #[test]
 fn a_strategy_change_moves_partitions() {
-    let alter = |replication_factor| MetadataChange::AlterKeyspace {
-        name: "app".to_owned(),
-        strategy: Some(Strategy::Simple { replication_factor }),
-        durable_writes: None,
-        conflict: None,
-        sloppy_quorum: None,
-    };
+    let alter = |replication_factor| alter_replication(Strategy::Simple { replication_factor });
     let fewer = after(cluster(4), &[alter(2)]);
     let held = |value: &ClusterMetadata| -> usize { copies(value).values().map(|it| it.0).sum() };
     assert_eq!((held(&fewer), held(&carried_out(fewer.clone()))), (24, 16));
@@ -355,13 +344,9 @@ fn change(value: &ClusterMetadata, step: &Step) -> MetadataChange {
         }
         Step::Stay(number) => stand(number, None),
         Step::Left(number) => MetadataChange::Left { host: member(number).host },
-        Step::Replicate(replication_factor) => MetadataChange::AlterKeyspace {
-            name: "app".to_owned(),
-            strategy: Some(Strategy::Simple { replication_factor }),
-            durable_writes: None,
-            conflict: None,
-            sloppy_quorum: None,
-        },
+        Step::Replicate(replication_factor) => {
+            alter_replication(Strategy::Simple { replication_factor })
+        }
         Step::Ready(number, partition) => {
             MetadataChange::Ready { store: store(number), partitions: vec![partition] }
         }
