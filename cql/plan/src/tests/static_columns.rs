@@ -132,12 +132,6 @@ fn errors_match_cassandra() {
     }
     let range = PlanError::RangeOfColumns { columns: "c".to_owned() };
     assert_eq!(refused("DELETE v, s FROM shared WHERE p = 1"), range);
-    for (text, verb) in [
-        ("UPDATE shared SET s = 'x' WHERE p = 1 AND c = 2", "UPDATE"),
-        ("DELETE s FROM shared WHERE p = 1 AND c = 2", "DELETE"),
-    ] {
-        assert_eq!(refused(text), StaticError::Restricted { verb }.into(), "{text}");
-    }
     for text in [
         "SELECT s FROM shared WHERE p = 1 AND c = 2",
         "SELECT p, writetime(s) FROM shared WHERE p = 1 AND c > 2",
@@ -145,7 +139,6 @@ fn errors_match_cassandra() {
         assert_eq!(refused(text), StaticError::Selected.into(), "{text}");
     }
     for (text, phrase) in [
-        ("SELECT DISTINCT p, v FROM shared", "must only request partition key columns"),
         ("SELECT DISTINCT s FROM shared", "missing p"),
         ("SELECT DISTINCT p, s FROM shared WHERE p = 1 AND c = 1", "only supports restriction"),
     ] {

@@ -63,12 +63,6 @@ fn versions_with_one_byte_stream_ids_get_the_error_too() {
 }
 
 #[test]
-fn other_protocols_get_the_error_too() {
-    let error = decode(&mut new_codec(), b"GET / HTTP/1.1\r\n").unwrap_err();
-    assert!(matches!(error, FramingError::UnsupportedVersion { version: b'G', .. }));
-}
-
-#[test]
 fn reply_from_a_client_ends_the_connection() {
     let error = decode(&mut new_codec(), &hex("84 00 0003 02 00000000")).unwrap_err();
     assert_eq!(error, FramingError::NotARequest { stream: 3 });

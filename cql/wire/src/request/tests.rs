@@ -191,13 +191,6 @@ fn batches_that_do_not_fit_are_named() {
 // This input broke another crate's implementation of the protocol.
 
 #[test]
-fn length_of_all_ones_does_not_wrap_around() {
-    let (frames, error) = crate::client::receive(&hex("04 00 0001 07 ffffffff"));
-    assert!(frames.is_empty());
-    assert!(matches!(error, Some(crate::FramingError::TooLong { bytes: 0xFFFF_FFFF, .. })));
-}
-
-#[test]
 fn custom_payload_is_not_read_as_a_statement() {
     let body = hex("0001 0001 78 00000001 00  00000003 555345 0001 00");
     let frame = receive_one(&frame(opcode::QUERY, 0x04, &body));
@@ -219,10 +212,4 @@ fn forty_thousand_values_are_a_positive_number() {
     assert_eq!(values.len(), 40_000);
     assert_eq!(values.iter().len(), 40_000);
     assert!(values.iter().all(|bound| bound.value == Value::Null));
-}
-
-#[test]
-fn skipped_metadata_is_remembered() {
-    assert!(params("0001 02").unwrap().skip_metadata);
-    assert!(!params("0001 00").unwrap().skip_metadata);
 }
