@@ -271,6 +271,7 @@ proptest! {
             owners = change(&nodes, &owners, spread);
             assert_lawful(&nodes, &owners, spread);
         }
+        prop_assert_eq!(change(&nodes, &owners, spread), owners, "nothing has changed");
     }
 
     #[test]
@@ -285,21 +286,6 @@ proptest! {
             .map(|&number| (number < 70).then(|| node(number, 0, 0).host))
             .collect();
         assert_lawful(&nodes, &claim(&nodes, &current, spread).unwrap(), spread);
-    }
-
-    #[test]
-    fn nothing_moves_when_nothing_changed(
-        mut nodes in prop_oneof![clusters(), even_clusters()],
-        changes in changes(),
-        partitions in 1..300_usize,
-        spread in 1..=4_usize,
-    ) {
-        let mut owners = fresh(&nodes, partitions, spread);
-        for step in &changes {
-            apply(step, &mut nodes);
-            owners = change(&nodes, &owners, spread);
-        }
-        prop_assert_eq!(change(&nodes, &owners, spread), owners);
     }
 
     #[test]
