@@ -341,12 +341,17 @@ const OTHERS: &[Topic] = &[
     ),
 ];
 
-/// Returns the help for an upper-case topic, or the overview if `asked` is empty. Returns `None` if
-/// there is no such topic.
+/// Returns the help for an upper-case topic or its plural, or the overview if `asked` is empty.
+/// Returns `None` if there is no such topic.
 pub(crate) fn help(asked: &str) -> Option<String> {
     if asked.is_empty() {
         return Some(overview());
     }
+    topics(asked).or_else(|| functions(asked)).or_else(|| topics(asked.strip_suffix('S')?))
+}
+
+/// Returns the topics that have this name, or else those whose name begins with this word.
+fn topics(asked: &str) -> Option<String> {
     let all = || COMMANDS.iter().chain(STATEMENTS).chain(CONCEPTS).chain(OTHERS);
     let named: Vec<&Topic> = all().filter(|topic| topic.names.contains(&asked)).collect();
     let begun = || all().filter(|topic| topic.names[0].split(' ').next() == Some(asked));
@@ -355,7 +360,7 @@ pub(crate) fn help(asked: &str) -> Option<String> {
         .iter()
         .map(|topic| format!("{}\n{}", wrapped(topic.form, 0, 4), wrapped(topic.text, 2, 2)))
         .collect();
-    if shown.is_empty() { functions(asked) } else { Some(shown.join("\n\n")) }
+    (!shown.is_empty()).then(|| shown.join("\n\n"))
 }
 
 /// Returns the help for FUNCTIONS, or for the function with this upper-case name.
@@ -439,6 +444,21 @@ mod tests {
         assert!(create.contains("CREATE KEYSPACE") && create.contains("CREATE TABLE"), "{create}");
         assert!(!help("CREATE TABLE").unwrap().contains("KEYSPACE"));
         assert_eq!(help("NOSUCH"), None);
+    }
+
+    #[test]
+    fn the_terms_of_the_readmes_first_screen_are_explained() {
+        let screen = include_str!("../../README.md").split("```").next().unwrap();
+        let links = screen.split('[').skip(1).filter_map(|rest| rest.split(']').next());
+        let others = "Dynamo,leaderless,node,replicas,network partitions,fsync,siblings,gossip,\
+                      concurrent writes,hinted handoff,read repair,Merkle trees,ring,stand-ins";
+        // A link of more words is a phrase.
+        for term in links.filter(|link| link.split(' ').count() <= 2).chain(others.split(',')) {
+            let term = term.to_uppercase();
+            let text = help(&term).unwrap_or_default().to_uppercase();
+            let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
+            assert!(text.contains(term.trim_end_matches('S')), "{term}: {text}");
+        }
     }
 
     #[test]

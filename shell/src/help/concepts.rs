@@ -42,6 +42,17 @@ pub(crate) const CONCEPTS: &[Topic] = &[
          default.",
     ),
     topic(
+        &["FAILURES", "GOSSIP", "PARTITION", "NETWORK PARTITION", "FSYNC", "PLAYGROUND"],
+        "SHOW EVENTS;  \\node kill n;  \\node cut numbers;  \\node heal",
+        "Nodes spread their heartbeats by gossip: each tells a few others what it knows. A node \
+         whose heartbeats are late, and that fails a probe, is marked down. A replica acknowledges \
+         a write after its fsync, which puts it on the disk, so a crash does not lose it.\n\
+         In a network partition, groups of running nodes cannot reach each other. Each side serves \
+         the statements for which it has enough nodes; see HELP QUORUM. Afterwards the replicas \
+         catch up; see HELP HINTS and HELP REPAIR. A playground is a cluster on one machine, in \
+         which \\node causes such failures.",
+    ),
+    topic(
         &["HINTS", "HINT", "HANDOFF", "HINTED HANDOFF"],
         "SHOW HINTS;  SHOW REPLICAS table key",
         "A hint records that a replica has missed a write, because it was down or did not respond. \
@@ -86,7 +97,7 @@ pub(crate) const CONCEPTS: &[Topic] = &[
          COUNTERS.",
     ),
     topic(
-        &["MODES", "MODE", "CONFLICT", "CONFLICT MODES", "LWW"],
+        &["MODES", "MODE", "CONFLICT", "CONFLICT MODES", "LWW", "LAST WRITE WINS"],
         "CREATE TABLE … WITH conflict = 'siblings'|'merge'|'lww';",
         "A table's conflict mode says what happens to concurrent writes. 'siblings' keeps every \
          version until a client resolves them; see HELP SIBLINGS. 'merge' merges them into one \
@@ -98,7 +109,7 @@ pub(crate) const CONCEPTS: &[Topic] = &[
          (docs/how-to/change-conflict-mode.md).",
     ),
     topic(
-        &["QUORUM", "QUORUMS", "SLOPPY QUORUM"],
+        &["QUORUM", "SLOPPY", "SLOPPY QUORUM", "STAND-IN", "CONSISTENCY LEVEL"],
         "CONSISTENCY [level];  … USING CONSISTENCY level;  SHOW REPLICAS table key",
         "Each row is stored on several nodes, its replicas. The consistency level says how many of \
          them must respond to a statement. QUORUM is a majority: two of three. Two majorities \
@@ -109,7 +120,7 @@ pub(crate) const CONCEPTS: &[Topic] = &[
          HINTS. The table option sloppy_quorum turns this on or off. Stand-ins never count for ALL.",
     ),
     topic(
-        &["REPAIR", "ANTI-ENTROPY", "READ REPAIR", "MERKLE"],
+        &["REPAIR", "ANTI-ENTROPY", "READ REPAIR", "MERKLE", "MERKLE TREE"],
         "SHOW REPAIR [table];  SHOW REPLICAS table key",
         "Replicas differ when one has missed a write or lost its disk. Two mechanisms make them \
          equal again, and neither needs an operator.\n\
@@ -121,9 +132,28 @@ pub(crate) const CONCEPTS: &[Topic] = &[
          `starling repair` starts a comparison at once.",
     ),
     topic(
-        &["SIBLINGS", "SIBLING", "CONTEXT", "CONTEXTS"],
+        &["REPLICAS", "REPLICA", "NODE", "COORDINATOR", "KEYSPACE", "LEADERLESS", "DYNAMO"],
+        "SHOW REPLICAS table key;  SHOW HOST;  \\connect HOST",
+        "A node is one server of the cluster. The nodes that store a row are its replicas; see \
+         HELP RING. A keyspace is a group of tables, and its replication factor is the number of \
+         replicas of each row.\n\
+         Like Amazon's Dynamo, Starling is leaderless: any node takes any statement. That node is \
+         its coordinator. It sends the statement to the replicas, and waits for enough of them; \
+         see HELP QUORUM.",
+    ),
+    topic(
+        &["RING", "CONSISTENT HASHING", "PARTITION", "PREFERENCE LIST"],
+        "SHOW RING [ALL];  SHOW REPLICAS table key",
+        "Consistent hashing places each row. The hash of its partition key is its token, and the \
+         rows with one such key are a CQL partition. All tokens form a ring, which is divided into \
+         equal ring partitions. Each node owns many, and a new node takes only its share.\n\
+         The next distinct owners clockwise from a token are its preference list. They store the \
+         row; see HELP REPLICAS.",
+    ),
+    topic(
+        &["SIBLINGS", "SIBLING", "CONTEXT", "VERSION VECTOR", "CONCURRENT WRITE"],
         "SELECT context(), …;  … USING CONTEXT blob;  CAUSAL [ON|OFF|AUTO];  SHOW SIBLINGS table key",
-        "Two writes of a row are concurrent if neither writer had read the other's value. A \
+        "Concurrent writes of a row are those whose writers had not read each other's value. A \
          siblings table keeps both versions, called siblings, and SELECT returns each as a row. A \
          version vector in the row records which writes it has seen.\n\
          To resolve siblings, read the row and write it again. The read returns a causal context, \
