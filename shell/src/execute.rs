@@ -35,6 +35,7 @@ use crate::catalog::{Catalog, column_names};
 use crate::causal::Contexts;
 use crate::command::{CausalMode, Command};
 use crate::common::access::Access;
+use crate::common::host::CQL_PORT;
 use crate::common::print::{Expand, Format};
 use crate::common::screen::{Output, Screen, data};
 use crate::copy::{Copier, CopyCommand};
@@ -72,6 +73,8 @@ pub(crate) struct Shell {
     serial: Option<Consistency>,
     /// The coordinator that responded last.
     home: Option<Coordinator>,
+    /// Whether the prompt shows `home`, as it does after `\connect`.
+    shows_home: bool,
     catalog: Catalog,
     contexts: Contexts,
     /// The last value of `context()` that was shown, for `USING CONTEXT ?`.
@@ -137,6 +140,7 @@ impl Shell {
         let screen = Screen::detect();
         Ok(Self {
             home: session.home(),
+            shows_home: false,
             session,
             hosts: hosts.to_vec(),
             access,
@@ -194,12 +198,15 @@ impl Shell {
         )
     }
 
-    /// Returns the prompt. It shows the keyspace, and the consistency level unless that is QUORUM.
+    /// Returns the prompt. It shows the keyspace, the node, and a level other than QUORUM.
     pub(crate) fn prompt(&self) -> String {
         let keyspace = self.session.keyspace().map(|it| format!(":{it}")).unwrap_or_default();
         let level = Some(self.session.consistency()).filter(|it| *it != Consistency::Quorum);
         let level = level.map(|it| format!(" ({it})")).unwrap_or_default();
-        format!("starling{keyspace}{level}> ")
+        let home = self.home.filter(|_| self.shows_home);
+        let node = home.map(|it| format!("@{}", it.address)).unwrap_or_default();
+        let node = node.trim_end_matches(&format!(":{CQL_PORT}"));
+        format!("starling{keyspace}{node}{level}> ")
     }
 
     /// Returns the keyspace, table and column names for completion.

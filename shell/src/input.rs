@@ -153,6 +153,12 @@ impl Pending {
         Ok(items)
     }
 
+    /// Whether this line was probably meant to exit, but continues a statement outside its quotes.
+    pub(crate) fn swallows_exit(&self, line: &str) -> bool {
+        let is_exit = ["quit", "exit"].iter().any(|word| line.trim().eq_ignore_ascii_case(word));
+        is_exit && !self.is_empty() && self.scanner.is_in_code()
+    }
+
     /// Returns the incomplete statement.
     pub(crate) fn text(&self) -> &str {
         &self.text

@@ -253,6 +253,9 @@ impl<'a> Repl<'a> {
                 }
                 Entry::End => return Ok(()),
             };
+            if self.begun.pending.swallows_exit(&lines) {
+                note("the statement is unfinished: use \\q to quit, or Ctrl-C to discard it");
+            }
             let items = self.begun.push(&lines);
             if self.begun.pending.is_empty() {
                 let entry = std::mem::take(&mut self.begun.lines);

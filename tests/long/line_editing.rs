@@ -103,7 +103,11 @@ fn statements_span_lines_until_their_semicolon_and_are_coloured_and_hinted() -> 
     let caret = lines.iter().position(|line| line.trim() == "^").context("a caret")?;
     let at = lines[caret].find('^').context("a caret")?;
     ensure!(lines[caret - 1][at..].starts_with("FORM"), "the caret is misplaced: {seen}");
-    leave(shell)?;
+    for (line, is_hinted) in [("SELECT '", false), ("quit", false), ("'", false), ("EXIT", true)] {
+        assert_eq!(ask(&mut shell, line)?.contains("use \\q to quit"), is_hinted, "{line}");
+    }
+    shell.type_in("\\q\r")?;
+    shell.finish()?;
     place.cluster.finish()
 }
 

@@ -43,6 +43,7 @@ impl Shell {
             warn(&format!("no keyspace is selected: {error}"));
         }
         self.home = session.home();
+        self.shows_home = true;
         let at = self.home.map_or_else(|| hosts.join(", "), |home| home.address.to_string());
         self.session = session;
         self.access = access;

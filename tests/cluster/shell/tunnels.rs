@@ -69,7 +69,7 @@ fn the_shell_prefers_a_tunnel_and_an_application_uses_all_nodes() -> Result<()> 
     expect(WHO, &nodes[1].to_string())?;
     expect("\\c app", "starling:app> ")?;
     expect("\\connect 2", "there is no node 2")?;
-    expect(&format!("\\connect {}", nodes[2]), "starling:app> ")?;
+    expect(&format!("\\connect {}", nodes[2]), &format!("starling:app@{}> ", nodes[2]))?;
     expect(WHO, &nodes[2].to_string())?;
     expect(&format!("\\connect {host}"), "now connected to 127.0.0.1:")?;
     drop(runtime);

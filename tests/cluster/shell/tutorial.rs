@@ -18,7 +18,6 @@ use anyhow::{Context as _, Result, bail, ensure};
 use harness::commands::LIMIT;
 use harness::manual::examples;
 use harness::place::{self, Network};
-use harness::prompt::PROMPT;
 use harness::python::Python;
 use harness::wait;
 use tempfile::TempDir;
@@ -117,7 +116,8 @@ impl Shell {
         let mut printed = String::new();
         for line in input.replace(SHOWN_PREFIX, &self.prefix).lines() {
             let seen = self.playground.ask(line)?;
-            let seen = seen.strip_suffix(PROMPT).with_context(|| format!("no prompt: {seen}"))?;
+            let output = seen.rsplit_once("starling").filter(|(_, end)| end.ends_with("> "));
+            let (seen, _) = output.with_context(|| format!("no prompt: {seen}"))?;
             let lines = seen.trim_start_matches('\n').lines();
             printed.extend(lines.flat_map(|it| [it.trim_end(), "\n"]));
         }
