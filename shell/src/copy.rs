@@ -41,6 +41,7 @@ mod ledger;
 mod locks;
 mod lookup;
 mod options;
+mod pitfalls;
 mod record;
 mod records;
 mod repeats;

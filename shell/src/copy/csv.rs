@@ -26,6 +26,8 @@ pub(super) struct Field {
     pub(super) bytes: Vec<u8>,
     /// Whether the field was quoted, which distinguishes it from null.
     pub(super) is_quoted: bool,
+    /// Whether an escape was resolved, which distinguishes the text `\\N` from the marker `\N`.
+    has_escape: bool,
     pub(super) form: FieldForm,
 }
 
@@ -43,6 +45,11 @@ pub(super) enum FieldForm {
 }
 
 impl Field {
+    /// Whether the file has exactly this marker, without quotes or escapes.
+    pub(super) fn is_marker(&self, marker: &str) -> bool {
+        !self.is_quoted && !self.has_escape && self.bytes == marker.as_bytes()
+    }
+
     fn mark(&mut self, form: FieldForm) {
         self.form = self.form.max(form);
     }
@@ -102,6 +109,7 @@ impl Dialect {
                 let may_be_quote = at == At::Quoted || self.style == Style::Cqlsh;
                 let is_usual = escaped == self.escape || (escaped == self.quote && may_be_quote);
                 field.mark_irregular_if(!is_usual);
+                field.has_escape = true;
                 at = Self::push(&mut field, escaped, at);
                 place += 1;
             } else if at == At::Quoted {
@@ -172,6 +180,10 @@ impl Dialect {
         }
         for field in fields.iter_mut().filter(|field| !field.is_quoted) {
             while field.bytes.pop_if(|byte| self.is_trimmed(*byte)).is_some() {}
+            // Every dialect writes the backslash of a null marker as it is.
+            if field.form == FieldForm::Irregular && field.is_marker(&self.null) {
+                field.form = FieldForm::Regular;
+            }
         }
         Scan::Record { fields, len }
     }
@@ -316,7 +328,7 @@ mod tests {
 
     fn dialects() -> impl Strategy<Value = Dialect> {
         let sign = |signs: &'static [u8]| prop::sample::select(signs);
-        let null = prop::sample::select(vec!["", "NULL", "-"]);
+        let null = prop::sample::select(vec!["", "NULL", "-", "\\N"]);
         let style = prop::sample::select(&Style::ALL[..]);
         (sign(b",;|\t"), sign(b"\"'"), sign(b"\\\"'^"), null, style).prop_map(
             |(delimiter, quote, escape, null, style)| {
@@ -347,7 +359,7 @@ mod tests {
             prop_assert!(fields.iter().all(|field| field.form == FieldForm::Regular));
             let read: Vec<_> = fields
                 .into_iter()
-                .map(|it| (it.is_quoted || it.bytes != dialect.null.as_bytes()).then_some(it.bytes))
+                .map(|it| (!it.is_marker(&dialect.null)).then_some(it.bytes))
                 .collect();
             let written: Vec<_> = texts.into_iter().map(|it| it.map(String::into_bytes)).collect();
             prop_assert!(is_blank && read.is_empty() || read == written, "{:?} of {:?}", read, out);

@@ -268,6 +268,7 @@ impl Candidate {
         for field in fields {
             let text = String::from_utf8_lossy(&field.bytes);
             match self.layout.dialect().unwrapped(&text) {
+                _ if field.is_marker(&self.layout.dialect().null) => "".hash(&mut values),
                 Some(value) => value.hash(&mut values),
                 None => fit = Fit::Malformed,
             }

@@ -16,9 +16,9 @@ use super::CopyError;
 use super::frontier::FilePosition;
 use super::input::{Record, line_ends};
 use super::options::Options;
+use super::pitfalls::Pitfalls;
 use super::record::Decoded;
 use super::records::Records;
-use crate::common::screen::warn;
 
 /// The maximum number of rows in a unit. No table row has this many versions.
 const UNIT_ROWS_MAX: usize = 10_000;
@@ -91,8 +91,7 @@ pub(super) struct Feed {
     begin: Begin,
     /// A unit to which more rows may belong.
     open: Option<Unit>,
-    /// Whether the next text with spaces around it gets a warning.
-    warns_of_padding: bool,
+    pitfalls: Pitfalls,
 }
 
 impl Feed {
@@ -107,8 +106,8 @@ impl Feed {
             records.input.go_to(begin.spot)?;
         }
         let (skip_rows, rows_max) = (options.skip_rows, options.rows_max);
-        let warns_of_padding = !options.is_given("TRIM");
-        Ok(Self { records, key, skip_rows, rows_max, begin, open: None, warns_of_padding })
+        let pitfalls = Pitfalls::new(options);
+        Ok(Self { records, key, skip_rows, rows_max, begin, open: None, pitfalls })
     }
 
     pub(super) fn records(&self) -> &Records {
@@ -145,17 +144,7 @@ impl Feed {
     fn content(&mut self, row: u64, record: Record) -> Content {
         let Record { text, fields, end } = record;
         let line_number = || end.lines + 1 - line_ends(&text);
-        if self.warns_of_padding
-            && let Some(column) = self.records.layout.padded_column(&fields)
-        {
-            self.warns_of_padding = false;
-            warn(&format!(
-                "{}, line {}: the spaces around the text of column {column} are imported too: \
-                 WITH TRIM = true strips them, and TRIM = false keeps them without this warning",
-                self.records.input.name(),
-                line_number()
-            ));
-        }
+        self.pitfalls.check(&self.records, &fields, line_number);
         match self.records.layout.decode(&text, fields) {
             Ok(Decoded { values, context, was_refused, may_have_counted }) => {
                 let time_us = self.begin.time_us.saturating_add_unsigned(row);

@@ -326,9 +326,12 @@ impl Options {
             [delimiter, quote, escape].iter().any(|sign| char::from(**sign) == char)
                 || matches!(char, '\n' | '\r')
         };
+        // An escape before an ordinary character is literal, so this marker is unambiguous.
+        let is_sql_null =
+            null == "\\N" && ![*delimiter, *quote].contains(&b'\\') && !is_special('N');
         let why = if delimiter == quote || delimiter == escape {
             "DELIMITER must differ from QUOTE and ESCAPE"
-        } else if null.contains(is_special) {
+        } else if null.contains(is_special) && !is_sql_null {
             "NULL must not contain DELIMITER, QUOTE, ESCAPE or a line break"
         } else if self.spelling.thousands == Some(self.spelling.decimal.unwrap_or('.')) {
             "THOUSANDSSEP must differ from DECIMALSEP"

@@ -259,14 +259,12 @@ impl Layout {
         })
     }
 
-    /// Returns the first text column whose field begins or ends with a space, and has no quotes.
-    pub(super) fn padded_column(&self, fields: &[Field]) -> Option<&str> {
-        let is_padded = |(slot, field): (&Slot, &Field)| {
-            matches!(self.kind(slot), CqlType::Text | CqlType::Ascii)
-                && !field.is_quoted
-                && (field.bytes.starts_with(b" ") || field.bytes.ends_with(b" "))
+    /// Returns the first text column whose field passes the test.
+    pub(super) fn text_column(&self, fields: &[Field], test: fn(&Field) -> bool) -> Option<&str> {
+        let passes = |(slot, field): (&Slot, &Field)| {
+            matches!(self.kind(slot), CqlType::Text | CqlType::Ascii) && test(field)
         };
-        self.names().nth(self.slots.iter().zip(fields).position(is_padded)?)
+        self.names().nth(self.slots.iter().zip(fields).position(passes)?)
     }
 
     fn put_fields(&self, row: &[Option<&Bytes>], out: &mut Vec<u8>) -> Result<(), RecordError> {
@@ -403,18 +401,14 @@ impl Layout {
                 return Err(RecordError::Unnamed { place: place + 1 });
             }
             let kind = self.kind(slot);
+            let is_marker = field.is_marker(&self.dialect.null);
             let not_utf8 = |_| RecordError::NotUtf8 { column: self.name(place) };
             let text = String::from_utf8(field.bytes).map_err(not_utf8)?;
             // Programs that quote every field write null as "". Read that as null for non-text
             // types. Base64 of an empty blob is also "".
             let is_text = matches!(kind.thawed(), CqlType::Text | CqlType::Ascii)
                 || (*kind == CqlType::Blob && self.dialect.style == Style::Dsbulk);
-            let is_null = if field.is_quoted {
-                text.is_empty() && !is_text
-            } else {
-                text == self.dialect.null
-            };
-            if is_null {
+            if is_marker || (field.is_quoted && text.is_empty() && !is_text) {
                 // COPY TO writes a key of zero bytes like this. Null would drop the row silently.
                 let is_empty_key = field.is_quoted
                     && self.dialect.style == Style::Starling

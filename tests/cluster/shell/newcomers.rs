@@ -46,7 +46,7 @@ fn first_attempts_work_or_say_what_to_type() -> Result<()> {
 }
 
 #[test]
-fn an_import_warns_once_about_spaces_around_text_or_trims_them() -> Result<()> {
+fn an_import_warns_once_about_spaces_and_null_markers_unless_it_has_their_option() -> Result<()> {
     let cluster = Cluster::builder("padded-csv").nodes(1).start()?;
     cluster
         .define_app(1, &["CREATE TABLE app.t (k int PRIMARY KEY, v text) WITH conflict = 'lww'"])?;
@@ -65,6 +65,20 @@ fn an_import_warns_once_about_spaces_around_text_or_trims_them() -> Result<()> {
         assert_eq!(said.matches("TRIM = true").count(), warnings, "{said}");
         assert_eq!(client.rows("SELECT v FROM app.t WHERE k IN (1, 2)")?.texts("v")?, values);
     }
+    // PostgreSQL and MySQL write null as `\N`, and the text of these two characters as `\\N`.
+    let mut copy = |way: &str, options: &str| {
+        let copy = format!("COPY app.t {way} '{}' {options}", file.display());
+        let said = starling(&["shell", &host, "-e", &copy])?.stderr;
+        let rows = client.rows("SELECT v FROM app.t WHERE k IN (1, 2)")?;
+        anyhow::Ok((said.matches(r"NULL = '\N'").count(), rows.shown()?.join(" ")))
+    };
+    fs::write(&file, "1,\\N\n2,\\N\n")?;
+    assert_eq!(copy("FROM", "")?, (1, r"\N \N".to_owned()));
+    fs::write(&file, "1,\\N\n2,\\\\N\n")?;
+    for way in ["FROM", "TO", "FROM"] {
+        assert_eq!(copy(way, r"WITH NULL = '\N'")?, (0, r"null \N".to_owned()));
+    }
+    assert_eq!(fs::read_to_string(&file)?, "1,\\N\n2,\"\\\\N\"\n");
     cluster.finish()
 }
 
