@@ -4,6 +4,7 @@
 //! replaced. `harness::manual::examples` lists the pages that have their own tests.
 
 mod benchmarks;
+mod duckdb;
 mod java_and_go;
 mod secured;
 

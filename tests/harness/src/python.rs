@@ -24,6 +24,9 @@ pub const DRIVER_WITH_LZ4: &str = "cassandra-driver==3.30.1 lz4==4.4.5";
 /// LangChain's integrations, and the library on which their Cassandra vector store builds.
 pub const LANGCHAIN: &str = "langchain-community==0.4.2 cassio==0.1.10";
 
+/// The query engine of `docs/how-to/duckdb.md`.
+pub const DUCKDB: &str = "duckdb==2.0.1";
+
 /// Cassandra's shell.
 pub const CQLSH: &str = "cqlsh==6.2.2";
 

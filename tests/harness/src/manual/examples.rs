@@ -10,7 +10,6 @@ use anyhow::{Context as _, Result, ensure};
 
 use super::OPERATIONS;
 use crate::place;
-use crate::prompt::PROMPT;
 
 /// The test that runs the examples of all pages that need no special cluster.
 pub const GENERAL: &str = "tests/long/examples.rs";
@@ -44,6 +43,7 @@ pub const RUNNERS: &[(&str, &[&str], &str)] = &[
     ),
     ("docs/how-to/clone.md", &["sh"], "tests/cluster/clones.rs"),
     ("docs/how-to/containers.md", &["sh", "sql"], "tests/long/containers.rs"),
+    ("docs/how-to/duckdb.md", &["sql", "python"], "tests/long/examples/duckdb.rs"),
     ("docs/how-to/encrypt-backups.md", &["sh"], "tests/long/backup/objects/encrypted.rs"),
     ("docs/how-to/import.md", &["sh"], GENERAL),
     ("docs/how-to/install.md", &["sh", "toml", "ini"], "package/prove"),
@@ -154,7 +154,7 @@ pub fn code(page: &str, language: &str) -> Result<Vec<String>> {
 pub fn readme_session() -> Result<Vec<(String, String)>> {
     let session = code("README.md", "console")?.concat();
     ensure!(!session.is_empty(), "the README shows no shell");
-    let steps = session.split(PROMPT).filter_map(|step| step.split_once('\n'));
+    let steps = session.split("starling").filter_map(|it| it.split_once("> ")?.1.split_once('\n'));
     Ok(steps.map(|(input, output)| (input.to_owned(), output.to_owned())).collect())
 }
 
