@@ -91,7 +91,29 @@ INSERT INTO pupils (id) VALUES (1), (2) ON DUPLICATE KEY UPDATE age = 1;
 INSERT OR REPLACE INTO pupils (id) VALUES (1);
 --! 2000 a plain INSERT
 INSERT INTO fees (id) SELECT id FROM pupils;
---! 2000 there are no subqueries
+--! 2000 only `starling shell` copies rows
+INSERT INTO fees SELECT * FROM pupils;
+--! 2000 INSERT INTO t (a, b) SELECT
+
+-- Values
+CREATE TABLE cards (id UUID PRIMARY KEY, made TIMEUUID, seen MAP<INT, BOOLEAN>, scans SET<BLOB>);
+SELECT * FROM cards WHERE id = '7f3c1b9e-1111-4222-8333-444455556666';
+--! 2200 omit the quotes
+INSERT INTO cards (id, made) VALUES (uuid(), '7f3c1b9e-1111-1222-8333-444455556666');
+--! 2200 omit the quotes
+UPDATE cards SET seen = {1: 'true'} WHERE id = uuid();
+--! 2200 omit the quotes
+UPDATE cards SET scans = scans + {'0xcafe'} WHERE id = uuid();
+--! 2200 omit the quotes
+UPDATE fees SET fee = '19.99' WHERE id = 1;
+--! 2200 omit the quotes
+INSERT INTO cards (id) VALUES (gen_random_uuid());
+--! 2200 write uuid()
+SELECT id FROM fees WHERE due > now() - interval '1 day' ALLOW FILTERING;
+--! 2000 current_timestamp() - 1d
+SELECT id FROM fees WHERE due > current_timestamp() - 1d ALLOW FILTERING;
+SELECT due + INTERVAL 1 DAY FROM fees;
+--! 2000 such as 1d
 
 -- Queries
 SELECT `name` FROM `pupils` WHERE id IN (1, 3);
@@ -118,7 +140,7 @@ SELECT name FROM pupils WHERE NOT age = 12;
 SELECT name FROM pupils WHERE (id = 1 AND age = 12);
 --! 2000 omit the parentheses
 SELECT name FROM pupils ORDER BY age;
---! 2200 sort in the application
+--! 2200 sort in the application, or sort an export (docs/how-to/duckdb.md)
 SELECT name FROM pupils LIMIT 2 OFFSET 1;
 --! 2000 use paging
 SELECT name FROM pupils LIMIT 1, 2;
@@ -128,13 +150,15 @@ SELECT DISTINCT age FROM pupils;
 SELECT COUNT(DISTINCT age) FROM pupils;
 --! 2000 remove other duplicates
 SELECT age, COUNT(*) FROM pupils GROUP BY age;
---! 2200 group in the application
+--! 2200 group in the application, or group an export (docs/how-to/duckdb.md)
+SELECT term, COUNT(*) FROM marks GROUP BY term;
+--! 2200 docs/how-to/duckdb.md
 SELECT pupil FROM marks GROUP BY pupil HAVING COUNT(*) > 1;
 --! 2000 filter the groups
 SELECT p.name, m.mark FROM pupils p LEFT JOIN marks m ON p.id = m.pupil;
 --! 2000 there are no joins
 SELECT name, mark FROM pupils, marks WHERE id = pupil;
---! 2000 there are no joins
+--! 2000 or join exports (docs/how-to/duckdb.md)
 SELECT p.name FROM pupils p;
 --! 2000 without their table
 SELECT pupils.name FROM pupils;
@@ -143,6 +167,8 @@ SELECT name n FROM pupils;
 --! 2000 write AS
 SELECT name FROM pupils WHERE id IN (SELECT pupil FROM marks);
 --! 2000 there are no subqueries
+SELECT name FROM (SELECT * FROM pupils);
+--! 2000 docs/how-to/duckdb.md
 SELECT id FROM pupils UNION SELECT id FROM fees;
 --! 2000 run each SELECT
 SELECT UPPER(name) FROM pupils;
@@ -184,7 +210,17 @@ UPDATE fees SET fee = fee * 1.1 WHERE id = 1;
 UPDATE pupils SET active = FALSE;
 --! 2000 SELECT the keys
 DELETE FROM pupils WHERE age < 13;
---! 2200 SELECT
+--! 2200 `starling shell` changes the rows that match WHERE … ALLOW FILTERING
+DELETE FROM pupils WHERE age <> 13;
+--! 2200 `starling shell` changes the rows that match WHERE … ALLOW FILTERING
+UPDATE marks SET mark = 1 WHERE term < 3;
+--! 2200 add ALLOW FILTERING in `starling shell`
+UPDATE marks SET mark = 1 WHERE pupil = 1;
+--! 2200 add ALLOW FILTERING in `starling shell`
+UPDATE marks SET mark = 1 WHERE term < 3 ALLOW FILTERING;
+--! 2000 only `starling shell` runs
+DELETE FROM pupils WHERE age < 13 ALLOW FILTERING;
+--! 2000 only `starling shell` runs
 DELETE FROM pupils WHERE id > 3;
 --! 2200 SELECT the keys
 DELETE FROM pupils WHERE id = 4;

@@ -472,8 +472,9 @@ impl PlanError {
     pub(super) fn constant(term: &Term, name: &str, kind: &CqlType, source: ConstantError) -> Self {
         const SHOWN_MAX: usize = 64;
         let name = name.to_owned();
-        let (TermKind::Literal(literal), ConstantError::WrongKind { .. }) = (&term.kind, &source)
-        else {
+        let is_wrong_kind =
+            matches!(source, ConstantError::WrongKind { .. } | ConstantError::Quoted { .. });
+        let (TermKind::Literal(literal), true) = (&term.kind, is_wrong_kind) else {
             return Self::Constant { name, source };
         };
         let form = match literal {

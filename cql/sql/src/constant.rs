@@ -18,6 +18,9 @@ pub enum ConstantError {
         /// The kind that was found, such as `an integer` or `a list`.
         given: &'static str,
     },
+    /// A text that would be a valid constant without its quotes.
+    #[error("a text is not {}; hint: omit the quotes", kind.with_article())]
+    Quoted { kind: CqlType },
     /// The kind of constant is right, but its text is invalid for the type.
     #[error(transparent)]
     Literal(#[from] LiteralError),
@@ -35,7 +38,7 @@ pub enum ConstantError {
     NotConstant { given: &'static str },
 }
 
-/// Returns a syntax hint for collections and tuples, whose literals differ in their brackets.
+/// Returns a syntax hint for the types whose literals are not obvious.
 fn notation(kind: &CqlType) -> &'static str {
     match kind {
         CqlType::List(_) | CqlType::Vector(..) => "; write [a, b]",
@@ -43,6 +46,7 @@ fn notation(kind: &CqlType) -> &'static str {
         CqlType::Map(..) => "; write {key: value}",
         CqlType::Tuple(_) => "; write (a, b)",
         CqlType::User(_) => "; write {field: value}",
+        CqlType::Duration => "; write 1d or 2h30m",
         _ => "",
     }
 }
@@ -53,7 +57,13 @@ impl Literal {
         let Some(form) = self.literal_form() else { return Ok(None) };
         let kind = kind.thawed();
         if !kind.native().is_some_and(|native| native.literals.contains(&form)) {
-            return Err(ConstantError::WrongKind { kind: kind.clone(), given: self.form() });
+            let kind = kind.clone();
+            return Err(match self {
+                Self::Text(text) if Value::parse(&kind, text).is_ok() => {
+                    ConstantError::Quoted { kind }
+                }
+                _ => ConstantError::WrongKind { kind, given: self.form() },
+            });
         }
         let text = match self {
             Self::Null => return Ok(None),
@@ -249,19 +259,21 @@ mod tests {
     #[test]
     fn errors_quote_the_constant() {
         for (kind, text, refusal) in [
-            ("int", "'1'", "a text is not an int"),
+            ("int", "'1'", "a text is not an int; hint: omit the quotes"),
+            ("int", "'1.5'", "a text is not an int"),
             ("int", "1.0", "a decimal number is not an int"),
             ("int", "3000000000", "3000000000 is out of the range of int"),
             ("text", "1", "an integer is not a text"),
             ("blob", "'ab'", "a text is not a blob"),
-            ("uuid", "'550e8400-e29b-41d4-a716-446655440000'", "a text is not a uuid"),
+            ("timeuuid", "'550e8400-e29b-41d4-a716-446655440000'", "a text is not a timeuuid"),
             (
                 "timeuuid",
                 "550e8400-e29b-41d4-a716-446655440000",
                 "'550e8400-e29b-41d4-a716-446655440000' is not a timeuuid",
             ),
             ("list<int>", "{1}", "a set is not a list<int>; write [a, b]"),
-            ("duration", "'1d'", "a text is not a duration"),
+            ("duration", "'1d'", "a text is not a duration; hint: omit the quotes"),
+            ("duration", "'1 day'", "a text is not a duration; write 1d or 2h30m"),
             ("int", "1d", "a duration is not an int"),
             ("decimal", "NaN", "'NaN' is not a decimal"),
             ("tuple<int>", "(1, 2)", "tuple<int> takes 1 values, not 2"),

@@ -47,22 +47,37 @@ const HINTS: &[(&str, &str)] = &[
         "a plain INSERT overwrites the row (in a siblings table, only with the context of a read): \
          to keep the row, add IF NOT EXISTS",
     ),
+    (
+        "^ SELECT … <end> VALUES | ^ ( SELECT … <end> VALUES | INTO … ^ SELECT … <end> `(` | \
+         ^ AS SELECT",
+        "only `starling shell` copies rows, into a table that exists: INSERT INTO t (a, b) SELECT \
+         a, b FROM u",
+    ),
+    (
+        "UPDATE … ^ ALLOW FILTERING | DELETE … ^ ALLOW FILTERING",
+        "only `starling shell` runs UPDATE and DELETE with WHERE … ALLOW FILTERING, and not in a \
+         BATCH; in a program, SELECT the keys first",
+    ),
     // Queries.
     (
-        "( SELECT | ( ^ SELECT | ^ SELECT … <end> VALUES | ^ SELECT … <end> `(` | \
-         ^ AS SELECT | <start> ^ WITH",
-        "there are no subqueries: run the inner SELECT first and use its values, as in IN (1, 2); \
-         the shell's COPY moves whole tables",
+        "( SELECT | ( ^ SELECT | ^ SELECT … <end> `(` | <start> ^ WITH",
+        "there are no subqueries: run the inner SELECT first and use its values, as in IN (1, 2), \
+         or query an export (docs/how-to/duckdb.md)",
     ),
     ("LIMIT 0 ^ , | ^ OFFSET", "there is no OFFSET: use paging, or continue with WHERE c > last"),
     (
         "^ … JOIN | SELECT … FROM … ^ , … <end> the end",
-        "there are no joins: query each table, or store what is read together in one table",
+        "there are no joins: query each table, store what is read together in one table, or join \
+         exports (docs/how-to/duckdb.md)",
     ),
     ("^ UNION | ^ INTERSECT | ^ EXCEPT", "run each SELECT, and combine them in the application"),
     ("^ OR | NOT ^ BETWEEN", "there is no OR: write c IN (1, 2), or run one statement per case"),
     ("WHERE … ^ AND … <end> `)`", "omit the parentheses around AND"),
-    ("^ HAVING", "there is no HAVING: filter the groups in the application"),
+    (
+        "^ HAVING",
+        "there is no HAVING: filter the groups in the application, or query an export \
+         (docs/how-to/duckdb.md)",
+    ),
     ("WHERE ^ NOT | AND ^ NOT", "write the opposite test, with !=, NOT IN or IS NOT NULL"),
     ("^ ILIKE | NOT ^ LIKE | ^ REGEXP", "use LIKE, or filter in the application"),
     ("TOP ^ 0 | ^ FETCH", "write LIMIT n at the end"),
@@ -76,9 +91,14 @@ const HINTS: &[(&str, &str)] = &[
     (
         "<order> | ORDER BY ^ 0 | ORDER BY … ^ (",
         "only the rows of one partition key are sorted, by their clustering columns: choose such a \
-         PRIMARY KEY, or sort in the application",
+         PRIMARY KEY, sort in the application, or sort an export (docs/how-to/duckdb.md)",
     ),
-    ("<group>", "begin the PRIMARY KEY with that column, or group in the application"),
+    (
+        "<group>",
+        "begin the PRIMARY KEY with the grouped columns, group in the application, or group an \
+         export (docs/how-to/duckdb.md)",
+    ),
+    ("<gap>", "add ALLOW FILTERING, which UPDATE and DELETE take only in `starling shell`"),
     // Writes.
     (
         "INSERT INTO … ^ VALUES | INSERT INTO … ^ SET",
@@ -88,12 +108,13 @@ const HINTS: &[(&str, &str)] = &[
     ("DELETE FROM … ^ <end> WHERE", "to remove all rows, write TRUNCATE and the table's name"),
     (
         "<write> | ^ <end> WHERE",
-        "a write names its rows by their primary key: SELECT the keys, then use WHERE k IN (1, 2)",
+        "`starling shell` changes the rows that match WHERE … ALLOW FILTERING; in a program, \
+         SELECT the keys, then use WHERE k IN (1, 2)",
     ),
     (
         "<missing>",
-        "give the primary key: SELECT it for rows that exist, or use a value such as uuid() for a \
-         new one",
+        "give the primary key, such as uuid() for a new row; to UPDATE or DELETE by a part of it, \
+         add ALLOW FILTERING in `starling shell`",
     ),
     // Definitions.
     (
@@ -146,6 +167,11 @@ const HINTS: &[(&str, &str)] = &[
          <function> CURDATE",
         "write current_timestamp() or current_date()",
     ),
+    (
+        "^ INTERVAL ' | ^ INTERVAL 0 | INTERVAL ^ ' | INTERVAL ^ 0 | <type> INTERVAL",
+        "use a duration, such as 1d or 2h30m, without quotes: current_timestamp() - 1d",
+    ),
+    ("<function> GEN_RANDOM_UUID | <function> UUID_GENERATE_V4 | <function> NEWID", "write uuid()"),
     ("<function> VERSION", "in the shell, write SHOW VERSION"),
     (
         "<function> | CASE ^ | ^ CASE | ^ OVER | WHERE … ^ ( … <end> an operator",

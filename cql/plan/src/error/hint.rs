@@ -15,15 +15,25 @@ impl PlanError {
                 sql::hint("<table>")
             }
             Self::Definition(DefinitionError::KeyMissing { .. }) => sql::hint("<key>"),
-            Self::OrderByOfScan | Self::OrderByOfIndex | Self::OrderByOther { .. } => {
-                sql::hint("<order>")
-            }
-            Self::Group(GroupError::Other { .. }) => sql::hint("<group>"),
+            Self::OrderBy
+            | Self::OrderByOfPartitions
+            | Self::OrderByOfScan
+            | Self::OrderByOfIndex
+            | Self::OrderByOther { .. } => sql::hint("<order>"),
+            Self::Group(
+                GroupError::Other { .. } | GroupError::Order | GroupError::PartOfPartition,
+            ) => sql::hint("<group>"),
             Self::DistinctOther { .. } => sql::hint("<distinct>"),
-            Self::NotKey { .. } | Self::FilterInWrite { .. } | Self::PartitionKeyRange { .. } => {
-                sql::hint("<write>")
-            }
-            Self::PartitionKeyMissing { .. } => sql::hint("<missing>"),
+            Self::NotKey { .. }
+            | Self::FilterInWrite { .. }
+            | Self::PartitionKeyRange { .. }
+            | Self::SliceInUpdate { .. }
+            | Self::TokenInWrite { .. } => sql::hint("<write>"),
+            Self::NotEqual { column } if column != "token()" => sql::hint("<write>"),
+            Self::ClusteringGap { .. } | Self::ClusteringBehindSlice { .. } => sql::hint("<gap>"),
+            Self::PartitionKeyMissing { .. }
+            | Self::ClusteringMissing { .. }
+            | Self::RangeOfColumns { .. } => sql::hint("<missing>"),
             _ => None,
         }
     }
