@@ -60,7 +60,7 @@ pub use read::drive::local_read::{DigestListener, DigestRequest, LocalRead};
 pub use read::gather::Hosts;
 pub use read::{FoundRow, ReadOp, ReadStep, ReadSteps, ReadTargets};
 pub use search::drive::search_codec::SearchRequest;
-pub use timeouts::Timeouts;
+pub use timeouts::{ROWS_AT_ONCE, Timeouts};
 pub use write::ack_tracker::{KeepHint, SendTo, WriteTargets};
 pub use write::drive::hints::BACKGROUND_MAX;
 pub use write::drive::range_delete::RangeDeleter;

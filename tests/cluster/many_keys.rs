@@ -1,10 +1,13 @@
 //! Statements with `IN` send one request to each node, and return what single keys would.
+//! Their changes to one CQL partition are one write.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use harness::commands::succeed;
-use harness::cql::{Ask, opcode, query_body};
+use harness::cql::{Ask, code, opcode, query_body};
+use harness::proxy::Condition;
 use harness::{Client, Cluster, Consistency};
 
 const KEYS: usize = 20;
@@ -143,6 +146,74 @@ fn every_stale_key_is_fetched_in_one_request_and_repaired() -> Result<()> {
         let own = client.rows_at(&select, Consistency::One)?.shown()?;
         assert_eq!(own, ["3", "7", "11", "15", "19"], "{mode}");
     }
+    cluster.finish()
+}
+
+#[test]
+fn the_changes_to_a_partition_are_divided_only_if_they_are_too_large() -> Result<()> {
+    let builder = Cluster::builder("many-keys-whole").nodes(4).set("cql.frame_bytes_max=1MiB");
+    // A divisible write may have 2 MiB.
+    let builder = builder.set("internode.frame_bytes_max=6MiB").set("siblings.bytes_max=1MiB");
+    let cluster = builder.start_app(&[])?;
+    let rows = |statement: &str| with_keys(&format!("{statement} WHERE p = 0 AND KEYS"), 700);
+    for (mode, n) in MODES.into_iter().zip(["int", "int", "counter"]) {
+        let columns = format!("p int, k int, v text, n {n}, PRIMARY KEY (p, k)");
+        cluster
+            .define(&[&format!("CREATE TABLE app.{mode} ({columns}) WITH conflict = '{mode}'")])?;
+    }
+    let last = "WHERE p = 0 AND k = 699";
+    // One of the coordinators is no replica.
+    for mut client in cluster.clients::<4>()? {
+        client.run(&format!("UPDATE app.merge SET n = n + {} {last}", i64::MAX))?;
+        let refusal = client.refusal(&rows("UPDATE app.merge SET n = n + 1"))?;
+        assert_eq!(refusal.message, "counter n would be out of the range of bigint");
+        client.run(&format!("UPDATE app.siblings SET v = '{}' {last}", "v".repeat(600_000)))?;
+        let refusal = client.refusal(&rows("UPDATE app.siblings SET n = 1"))?;
+        ensure!(refusal.message.starts_with("the row would have"), "{refusal:?}");
+        for mode in ["merge", "siblings"] {
+            assert_eq!(client.rows(&format!("SELECT k FROM app.{mode}"))?.shown()?, ["699"]);
+        }
+        client.run_at(&format!("DELETE FROM app.siblings {last}"), Consistency::All)?;
+        for mode in MODES {
+            let large = format!("UPDATE app.{mode} SET v = '{}'", "v".repeat(10_000));
+            // The small statements are large only by the stored rows, which LWW tables do not read.
+            for (statement, is_divided, count) in [
+                (format!("UPDATE app.{mode} SET v = 'small'"), false, 700),
+                (format!("DELETE FROM app.{mode}"), false, 0),
+                (large, true, 700),
+                (format!("DELETE FROM app.{mode}"), mode != "lww", 0),
+            ] {
+                client.run_at(&rows(&statement), Consistency::All)?;
+                let is_warned = client.warnings().iter().any(|it| it.contains("not atomically"));
+                let found = client.rows(&format!("SELECT count(v) FROM app.{mode}"))?;
+                assert_eq!(
+                    (is_warned, found.integer_at(0, 0)?),
+                    (is_divided, count),
+                    "{statement:.40}"
+                );
+            }
+        }
+    }
+    cluster.finish()
+}
+
+#[test]
+fn a_long_insert_into_a_merge_table_succeeds_over_slow_links_and_fails_over_stalled_ones()
+-> Result<()> {
+    let table = "CREATE TABLE app.t (k int PRIMARY KEY, v int) WITH conflict = 'merge'";
+    let builder = Cluster::builder("many-keys-far").behind_proxies().shipped_timeouts();
+    let cluster = builder.start_app(&[table])?;
+    let mut client = cluster.nodes()[0].client()?;
+    let values: Vec<_> = (0..1_500).map(|k| format!("({k}, 1)")).collect();
+    let insert = format!("INSERT INTO app.t (k, v) VALUES {}", values.join(", "));
+    cluster.links().set_all(&Condition::slow(Duration::from_millis(30)));
+    client.run(&insert)?;
+    assert_eq!(client.rows("SELECT count(*) FROM app.t")?.integer_at(0, 0)?, 1_500);
+    cluster.links().set_all(&Condition::stalled());
+    let refusal = client.refusal(&insert)?;
+    let is_unwritten = refusal.message.ends_with("nothing was written");
+    ensure!(is_unwritten || refusal.code == code::UNAVAILABLE, "{refusal:?}");
+    cluster.links().heal();
     cluster.finish()
 }
 

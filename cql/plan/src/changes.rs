@@ -10,8 +10,8 @@
 //!
 //! Invariant: nothing is written until all reads are complete and all limits are checked. All
 //! changes to one partition key in one keyspace are one commit on each replica, in statement order.
-//! Outside a batch, changes to many rows are split into several commits, and a large range delete
-//! alternates between reading and writing ([`ChangesOp::take_step`]).
+//! Outside a batch, the caller may divide a write that is refused for its size, and a large range
+//! delete alternates between reading and writing ([`ChangesOp::take_step`]).
 
 mod deferred;
 mod grouper;
@@ -351,7 +351,9 @@ impl ChangesOp {
         let Some(Item::Removal { table, rows }) = self.items.get_mut(self.at) else { return None };
         let mut gathered = PartitionGrouper::default();
         gathered.add_removals(table, rows.take_step()?);
-        Some(gathered.finish(self.level, false))
+        // The statement is not atomic anyway, and small commits delay other writes less.
+        let writes = gathered.finish(self.level, false);
+        Some(writes.into_iter().flat_map(PartitionWrite::into_parts).collect())
     }
 
     /// Returns all changes, grouped by CQL partition. All reads must have completed.
@@ -363,7 +365,7 @@ impl ChangesOp {
             && let Some(write) = self.items.pop_if(|it| it.is_of_one_row()).map(Item::change)
         {
             let (token, change) = write;
-            let write = PartitionWrite { token, changes: vec![change], level: self.level };
+            let write = PartitionWrite::new(token, vec![change], self.level);
             let warnings = self.warnings.into_vec();
             return Changes { writes: vec![write], warnings, is_logged: false };
         }

@@ -27,6 +27,8 @@ pub struct PartitionWrite {
     pub changes: Vec<RowChange>,
     /// The consistency level.
     pub level: Consistency,
+    /// Whether [`Self::into_parts`] may replace it. Nodes then refuse it at a lower size.
+    pub is_divisible: bool,
 }
 
 /// A change to one row, or to a range of rows in one CQL partition.
@@ -72,6 +74,20 @@ pub struct RangeRead {
 }
 
 impl PartitionWrite {
+    /// The number of changes in each part of a divided write.
+    pub const PART_ROWS: usize = 100;
+
+    /// Creates a write that is never divided.
+    pub fn new(token: Token, changes: Vec<RowChange>, level: Consistency) -> Self {
+        Self { token, changes, level, is_divisible: false }
+    }
+
+    /// Divides the write. Only each part is atomic.
+    pub fn into_parts(self) -> Vec<Self> {
+        let parts = self.changes.chunks(Self::PART_ROWS);
+        parts.map(|part| Self::new(self.token, part.to_vec(), self.level)).collect()
+    }
+
     /// Returns the table of each change.
     pub fn tables(&self) -> impl Iterator<Item = &Table> {
         self.changes.iter().map(|change| change.table.as_ref())

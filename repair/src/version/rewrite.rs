@@ -17,6 +17,11 @@ const BYTES_MIN: usize = 128 << 20;
 pub struct RewrittenBytes(AtomicUsize);
 
 impl RewrittenBytes {
+    /// The limit of the total, which no single row reaches.
+    pub fn limit(write: &Write) -> usize {
+        write.limits.bytes_max.saturating_mul(ROWS_MAX).max(BYTES_MIN)
+    }
+
     /// Counts the row that `write` has produced.
     ///
     /// # Errors
@@ -36,7 +41,7 @@ impl RewrittenBytes {
         let row =
             skipped.memory() + stamped.row.memory() - records.map(Version::memory).sum::<usize>();
         let bytes = self.0.fetch_add(row, Ordering::Relaxed) + row;
-        if bytes > write.limits.bytes_max.saturating_mul(ROWS_MAX).max(BYTES_MIN) {
+        if bytes > Self::limit(write) {
             return Err(StampError::TooLong { bytes });
         }
         Ok(())

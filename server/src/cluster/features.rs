@@ -78,6 +78,8 @@ pub enum Feature {
     ReplicaClaim,
     /// Metadata format 12: names, standbys, and any change of the acceptors.
     Replacements,
+    /// Forwarded writes that the sender divides if they are refused for their size.
+    DivisibleWrites,
 }
 
 /// The features of one node.
@@ -86,7 +88,7 @@ pub struct Features(u64);
 
 impl Feature {
     /// The features of this release.
-    pub const ALL: [Self; 17] = [
+    pub const ALL: [Self; 18] = [
         Self::SparedDots,
         Self::ClientClocks,
         Self::Slices,
@@ -104,6 +106,7 @@ impl Feature {
         Self::SickDisks,
         Self::ReplicaClaim,
         Self::Replacements,
+        Self::DivisibleWrites,
     ];
 
     /// The gossip entries that this release announces.
@@ -131,6 +134,7 @@ impl Feature {
             Self::SickDisks => ("sick_disks", "1"),
             Self::ReplicaClaim => ("replica_claim", "1"),
             Self::Replacements => ("replacements", "1"),
+            Self::DivisibleWrites => ("divisible", "1"),
         }
     }
 }

@@ -60,6 +60,9 @@ pub enum WriteError {
     /// never sent to another node.
     #[error("the node was paused for longer than timeouts.write")]
     Paused,
+    /// A divisible write has too many bytes. Nothing was written, so its parts may follow.
+    #[error("the rows of a CQL partition are too large for one write")]
+    TooLarge,
 }
 
 /// Why a statement cannot be applied to a row. This is [`StampError`] without the case that only

@@ -222,7 +222,9 @@ impl WriteOp {
             },
             WriteFailure::Receipt(error) => WriteError::Invalid(RowError::Receipt(*error)),
             WriteFailure::Epoch(_) | WriteFailure::Withdrawn => WriteError::NotReady,
-            WriteFailure::Overloaded | WriteFailure::OverLimit { .. } => WriteError::Overloaded,
+            WriteFailure::Overloaded => WriteError::Overloaded,
+            // The driver reports this only if it may not raise the limit.
+            WriteFailure::OverLimit { .. } => WriteError::TooLarge,
             WriteFailure::NoSpace => WriteError::NoSpace,
             // A timeout is how the protocol says that a write may have been applied.
             WriteFailure::NoSpaceAfterSending => return self.give_up(),

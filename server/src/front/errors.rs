@@ -40,8 +40,7 @@ pub(super) struct Progress {
 /// Keeps the failure that a write to several CQL partitions reports. That is the first one, unless
 /// a later partition may have been written. The error must not imply that nothing was.
 pub(super) fn keep_decisive<T>(kept: &mut Option<(WriteError, T)>, failure: (WriteError, T)) {
-    let is_uncertain = |error: &_| matches!(error, WriteError::Timeout { .. } | WriteError::Store);
-    if kept.as_ref().is_none_or(|(first, _)| !is_uncertain(first) && is_uncertain(&failure.0)) {
+    if kept.as_ref().is_none_or(|(it, _)| !it.may_have_applied() && failure.0.may_have_applied()) {
         *kept = Some(failure);
     }
 }
@@ -63,7 +62,7 @@ pub(super) fn of_write(error: &WriteError, table: &Table, progress: Progress) ->
         WriteError::Timeout { level: consistency, received, required } => {
             ErrorKind::WriteTimeout { consistency, received, required, write_type }
         }
-        WriteError::Invalid(_) => ErrorKind::Invalid,
+        WriteError::Invalid(_) | WriteError::TooLarge => ErrorKind::Invalid,
         WriteError::Store | WriteError::Paused => {
             ErrorKind::WriteTimeout { consistency: level, received: 0, required: 1, write_type }
         }

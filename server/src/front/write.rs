@@ -7,9 +7,10 @@
 //!
 //! Invariants: after the first failure no further partition is started. The error never says that
 //! nothing was written if some partition was. A client without SELECT gets no error or warning that
-//! shows or tests a stored value.
+//! shows or tests a stored value. A write is divided only after a refusal for its size, and the
+//! client is then warned.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,7 +26,9 @@ use super::request::{Done, InFlightRequest, Outcome};
 use super::running::cancelled;
 use super::static_row::Returning;
 use super::{Front, errors};
-use crate::coord::{Coordinator, RangeDeleter, RowError, WriteError, WriteResult, WrittenRow};
+use crate::coord::{
+    Coordinator, ROWS_AT_ONCE, RangeDeleter, RowError, WriteError, WriteResult, WrittenRow,
+};
 use crate::heavy::TimeSlice;
 use crate::network::PauseWatch;
 
@@ -66,6 +69,8 @@ struct RowWarnings {
     texts: BTreeSet<String>,
     /// Whether a row has so many siblings that the client is warned.
     is_crowded: bool,
+    /// Whether a write was executed in parts.
+    is_divided: bool,
 }
 
 impl Front {
@@ -184,14 +189,15 @@ impl ReadyWrites {
         let reads = |write: &PartitionWrite| {
             write.changes.iter().filter(|it| it.reads_first || it.reads_base()).count()
         };
-        self.writes.iter().take(at_once).map(|write| WRITE_BYTES + reads(write) * READ_BYTES).sum()
+        let reads: usize = self.writes.iter().take(at_once).map(reads).sum();
+        self.writes.len().min(at_once) * WRITE_BYTES + reads.min(ROWS_AT_ONCE) * READ_BYTES
     }
 
-    /// Takes the write out if it is the only one and nothing must be read after it. Its result then
-    /// goes to [`Self::finish_single`].
+    /// Takes the write out if it is the only one and nothing can follow it. Its result then goes
+    /// to [`Self::finish_single`].
     pub(super) fn take_single(&mut self) -> Option<PartitionWrite> {
         let is_single = self.writes.len() == 1 && !self.is_logged && self.extra_rows.is_none();
-        self.writes.pop_if(|_| is_single)
+        self.writes.pop_if(|write| is_single && !write.is_divisible)
     }
 
     pub(super) fn finish_single(
@@ -235,7 +241,11 @@ impl ReadyWrites {
         let Self { returning, mut warnings, mut row_warnings, table, is_logged, .. } = self;
         warnings.extend(ack_count.warning(&stand_ins));
         row_warnings.add(&written);
-        let RowWarnings { texts, is_crowded, .. } = row_warnings;
+        let RowWarnings { texts, is_crowded, is_divided, .. } = row_warnings;
+        if is_divided {
+            let (cause, rows) = (WriteError::TooLarge, PartitionWrite::PART_ROWS);
+            warnings.push(format!("{cause}: they were written {rows} at a time, not atomically"));
+        }
         warnings.extend(texts.into_iter().take(WARNINGS_MAX));
         let collects = table.and_then(|(table, is_only)| (is_only && is_crowded).then_some(table));
         let outcome = match (returning, written.into_iter().next()) {
@@ -308,22 +318,36 @@ async fn write_all(
 ) -> Result<WriteResult, ErrorReply> {
     let write = |write: PartitionWrite| async {
         let (level, table) = (write.level, Arc::clone(&write.changes[0].table));
+        let rows = write.changes.len();
+        let copy = write.is_divisible.then(|| write.clone());
         // Each partition has its own deadline.
-        if pauses.was_paused() {
-            return Err((WriteError::Paused, (level, table)));
-        }
-        coordinator.write(write).await.map_err(|error| (error, (level, table)))
+        let outcome = if pauses.was_paused() {
+            Err(WriteError::Paused)
+        } else {
+            coordinator.write(write).await
+        };
+        (rows, copy, outcome.map_err(|error| (error, (level, table))))
     };
-    let (partitions, has_counters) =
-        (writes.len(), writes.iter().any(PartitionWrite::has_counters));
-    let mut waiting = writes.into_iter();
-    let mut running: FuturesUnordered<_> =
-        waiting.by_ref().take(WRITES_AT_ONCE).map(&write).collect();
+    let mut partitions = writes.len();
+    let has_counters = writes.iter().any(PartitionWrite::has_counters);
+    let mut waiting = VecDeque::from(writes);
+    let mut running = FuturesUnordered::new();
+    let mut running_rows = 0;
     let mut all = WriteResult::default();
     let (mut done, mut failed) = (0, None);
-    while let Some(outcome) = running.next().await {
-        match outcome {
-            Ok(mut result) => {
+    loop {
+        while failed.is_none()
+            && running.len() < WRITES_AT_ONCE
+            && running_rows < ROWS_AT_ONCE
+            && let Some(next) = waiting.pop_front()
+        {
+            running_rows += next.changes.len();
+            running.push(write(next));
+        }
+        let Some((rows, copy, outcome)) = running.next().await else { break };
+        running_rows -= rows;
+        match (outcome, copy) {
+            (Ok(mut result), _) => {
                 done += 1;
                 if partitions == 1 {
                     all.written = std::mem::take(&mut result.written);
@@ -331,11 +355,14 @@ async fn write_all(
                     warnings.add(&result.written);
                 }
                 all.include(result);
-                if failed.is_none() {
-                    running.extend(waiting.next().map(&write));
-                }
             }
-            Err(failure) => errors::keep_decisive(&mut failed, failure),
+            (Err((WriteError::TooLarge, _)), Some(whole)) => {
+                let parts = whole.into_parts();
+                partitions += parts.len() - 1;
+                waiting.extend(parts);
+                warnings.is_divided = true;
+            }
+            (Err(failure), _) => errors::keep_decisive(&mut failed, failure),
         }
     }
     match failed {
@@ -350,7 +377,7 @@ async fn write_all(
 
 impl RowWarnings {
     fn new(may_read: bool) -> Self {
-        Self { may_read, texts: BTreeSet::new(), is_crowded: false }
+        Self { may_read, texts: BTreeSet::new(), is_crowded: false, is_divided: false }
     }
 
     fn add(&mut self, written: &[WrittenRow]) {

@@ -15,9 +15,6 @@ use types::Consistency;
 use super::Item;
 use crate::remove::Removal;
 
-/// The number of rows per commit when a single statement deletes many rows.
-const REMOVALS_A_COMMIT: usize = 100;
-
 #[derive(Debug, Default)]
 pub(super) struct PartitionGrouper {
     /// The index in `partitions` by keyspace, token and partition key.
@@ -65,19 +62,14 @@ impl PartitionGrouper {
         }
     }
 
-    /// Returns one write per CQL partition. Outside a batch, a partition's changes are split into
-    /// writes of at most [`REMOVALS_A_COMMIT`] rows.
+    /// Returns one write per CQL partition. Those of a batch must never be divided.
     pub(super) fn finish(self, level: Consistency, is_batch: bool) -> Vec<PartitionWrite> {
-        let most = if is_batch { usize::MAX } else { REMOVALS_A_COMMIT };
-        let mut all = Vec::new();
-        for (token, changes) in self.partitions {
-            let mut rest = changes.into_iter().map(Grouped::into_change);
-            while rest.len() > 0 {
-                let changes = rest.by_ref().take(most).collect();
-                all.push(PartitionWrite { token, changes, level });
-            }
-        }
-        all
+        let write = |(token, changes): (Token, Vec<Grouped>)| {
+            let is_divisible = !is_batch && changes.len() > PartitionWrite::PART_ROWS;
+            let changes = changes.into_iter().map(Grouped::into_change).collect();
+            PartitionWrite { token, changes, level, is_divisible }
+        };
+        self.partitions.into_iter().map(write).collect()
     }
 
     fn add_operand(&mut self, table: Arc<Table>, key: RowKey, row: Row, ranges: Ranges) {

@@ -21,6 +21,7 @@ use super::{ChangesError, ChangesPage};
 use crate::coord::Coordinator;
 use crate::coord::drive::allowance::Reading;
 use crate::coord::error::ReadError;
+use crate::coord::timeouts::WRITE_TIMEOUTS_MAX;
 use crate::faults::Fault;
 use crate::peer::{Body, Class, PeerAnswer, PeerRequest, Refusal, Target, encode};
 use crate::replica::{LogAnswer, LogQuery};
@@ -317,7 +318,7 @@ impl ChangeReader<'_> {
         let mut known = self.history.last_loss.lock();
         known.take_if(|(epoch, _)| *epoch < last_change);
         let (_, since) = *known.get_or_insert((last_change, now));
-        now >= since + 3 * self.coordinator.timeouts.write
+        now >= since + WRITE_TIMEOUTS_MAX * self.coordinator.timeouts.write
     }
 
     fn light_page_bytes(&self) -> usize {

@@ -362,7 +362,7 @@ impl Restarted {
 }
 
 fn write_of(changes: Vec<RowChange>) -> PartitionWrite {
-    PartitionWrite { token: Token::new(0), changes, level: Consistency::One }
+    PartitionWrite::new(Token::new(0), changes, Consistency::One)
 }
 
 fn replaced(written: &[WrittenRow]) -> usize {

@@ -29,7 +29,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use repair::version::WriteWarnings;
+use repair::version::{RewrittenBytes, WriteWarnings};
 use ring::Token;
 use schema::{PartitionWrite, ReplicaMutation, RowChange, Table};
 use tokio::sync::oneshot;
@@ -43,7 +43,7 @@ use super::ack_tracker::WriteOutcome;
 use crate::coord::Coordinator;
 use crate::coord::ack_count::AckCount;
 use crate::coord::drive::replica_error::NewerEpoch;
-use crate::coord::error::{PlacementError, WriteError};
+use crate::coord::error::{PlacementError, RowError, WriteError};
 use crate::coord::placement::drive::replica_plan::{ReplicaPlan, keyspace_of, no_live_replica};
 use crate::coord::write::{WriteResult, WrittenRow};
 use crate::memory::{Permit, Reservation};
@@ -93,8 +93,8 @@ pub(super) struct WriteRequest {
 impl Coordinator {
     /// Starts a write to one CQL partition. Each replica applies it atomically.
     ///
-    /// `callback` is called exactly once, at the latest after `timeouts.write`. It may run on any
-    /// thread, or before this returns, and must not block.
+    /// `callback` is called exactly once, at the latest after the write's timeout. It may run on
+    /// any thread, or before this returns, and must not block.
     pub fn start_write(
         &self,
         write: PartitionWrite,
@@ -104,7 +104,7 @@ impl Coordinator {
         // The throttle delays only writes that leave garbage faster than it is purged.
         let delay =
             self.replica.throttle().delay(&write, now, self.timeouts.write / WAITING_DIVISOR);
-        let deadline = now + self.timeouts.write;
+        let deadline = now + self.timeouts.write_of(write.changes.len());
         let request = WriteRequest::new(write, WriteOrigin::Client, deadline, Box::new(callback));
         match delay {
             Some(Duration::ZERO) => self.attempt(request),
@@ -141,7 +141,7 @@ impl Coordinator {
     ) -> Result<AckCount, WriteError> {
         let change = |(key, row): (Bytes, Bytes)| RowChange::cells(Arc::clone(table), key, row);
         let changes = rows.into_iter().map(change).collect();
-        let write = PartitionWrite { token, changes, level: Consistency::Quorum };
+        let write = PartitionWrite::new(token, changes, Consistency::Quorum);
         let request = |callback| WriteRequest::new(write, WriteOrigin::Restore, deadline, callback);
         let result = wait_for_write(|callback| self.attempt(request(callback))).await;
         result.map(|result| result.ack_count)
@@ -168,6 +168,9 @@ impl Coordinator {
         // LWW cells and rows that are already stamped can be sent from any node.
         if let Some(rows) = request.rows_to_merge() {
             let bytes: usize = rows.iter().map(|(key, row)| key.len() + row.len()).sum();
+            if bytes > self.size_max(&request.write) && request.stamped.is_none() {
+                return self.respond(request, Err(WriteError::TooLarge));
+            }
             if bytes > self.memory().large_bytes
                 && request.permit.is_none()
                 && request.stamped.is_none()
@@ -199,6 +202,13 @@ impl Coordinator {
             };
             self.stamp_elsewhere(plan, request, refusal);
         }
+    }
+
+    /// The most bytes of changes and stored rows that a write may handle. The resulting rows are
+    /// a little larger. They must fit in a message, and in the queues to two other replicas.
+    fn size_max(&self, write: &PartitionWrite) -> usize {
+        let room = self.pool.row_bytes_max().min(self.memory().peer_queues.max());
+        if write.is_divisible { room / 2 } else { usize::MAX }
     }
 
     /// Waits for the memory of a large write that needs no stamp, and then makes its first attempt.
@@ -323,7 +333,8 @@ impl Coordinator {
         if is_sloppy && request.origin == WriteOrigin::Client {
             self.counters.sloppy_writes.increment();
         }
-        (request.callback)(result);
+        let is_too_large = result.as_ref().is_err_and(|error| request.rewrites_too_much(error));
+        (request.callback)(if is_too_large { Err(WriteError::TooLarge) } else { result });
     }
 }
 
@@ -350,6 +361,14 @@ impl WriteRequest {
     /// Whether the rows come from a backup instead of a client.
     pub(super) fn is_restore(&self) -> bool {
         self.origin == WriteOrigin::Restore
+    }
+
+    /// Whether a divisible write was refused for the total of its rows, and not for one of them.
+    /// Release 0.1.6 checks no other total.
+    fn rewrites_too_much(&self, error: &WriteError) -> bool {
+        let WriteError::Invalid(RowError::TooLong { bytes }) = *error else { return false };
+        let limit = forward::versioned(&self.write).next().map(RewrittenBytes::limit);
+        self.write.is_divisible && limit.is_some_and(|limit| bytes > limit)
     }
 
     fn needs_stamp(&self) -> bool {

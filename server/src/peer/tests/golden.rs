@@ -309,6 +309,7 @@ fn results_of_forwarded_writes_keep_their_bytes() {
         (WriteError::Throttled, ""),
         (WriteError::KeyReplicaDown { level, node: "a".to_owned() }, "04 01 61"),
         (WriteError::Paused, ""),
+        (WriteError::TooLarge, ""),
     ]);
     assert_variants(&[
         (RowError::BasesDiffer { columns: vec![7] }, "01 07"),

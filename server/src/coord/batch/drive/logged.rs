@@ -44,7 +44,7 @@ impl LoggedBatches<'_> {
         pauses: &PauseWatch,
     ) -> Result<WriteResult, BatchError> {
         let id = BatchId::new(self.coordinator.clock.wall_us(), self.coordinator.random.next_u64());
-        let deadline = || self.coordinator.clock.now() + self.coordinator.timeouts.write;
+        let deadline = self.coordinator.clock.now() + self.coordinator.timeouts.write;
         let needs = writes.iter().map(|write| {
             let plan = self.coordinator.replica_plan(write.tables(), write.token, write.level);
             let refused = |error| BatchError::refused(write, WriteError::from(error));
@@ -52,11 +52,11 @@ impl LoggedBatches<'_> {
         });
         let needs = needs.collect::<Result<Vec<_>, _>>()?;
         let holders = self.log_holders()?;
-        let _turn = self.actors.turns.wait(&writes, deadline()).await?;
+        let _turn = self.actors.turns.wait(&writes, deadline).await?;
         let dots = self.actors.dots.begin();
         let mut memory = self.coordinator.memory().requests.empty();
         let logged = async {
-            let stamped = self.stamp_ahead(writes, &dots, &mut memory, deadline());
+            let stamped = self.stamp_ahead(writes, &dots, &mut memory);
             let (writes, result) = Box::pin(stamped).await?;
             // Each step has its own deadline, so the stamps may replace much later writes.
             if pauses.was_paused() {
@@ -89,7 +89,7 @@ impl LoggedBatches<'_> {
     }
 
     /// Writes every CQL partition. A failure does not stop the others, because the batch is logged
-    /// and will be applied anyway.
+    /// and will be applied anyway. If failures continue for a timeout, the replay gets the rest.
     async fn write_all(
         &self,
         writes: Vec<LoggedWrite>,
@@ -106,12 +106,18 @@ impl LoggedBatches<'_> {
                     done += 1;
                     all.include(result);
                 }
-                Err(failure) => failed = failed.or(Some(failure)),
+                Err(failure) => {
+                    let now = self.coordinator.clock.now();
+                    let (_, since) = *failed.get_or_insert((failure, now));
+                    if now >= since + self.coordinator.timeouts.write {
+                        break;
+                    }
+                }
             }
         }
         match failed {
             None => Ok(all),
-            Some((level, received, required)) => {
+            Some(((level, received, required), _)) => {
                 Err(BatchError::Unfinished { level, received, required, done, partitions })
             }
         }
@@ -172,8 +178,7 @@ fn living(snapshot: &Snapshot, write: &LoggedWrite) -> Result<Option<PartitionWr
         token = Some(read.token());
         changes.push(RowChange::cells(Arc::clone(table), key.clone(), row.clone()));
     }
-    let level: Consistency = write.level;
-    Ok(token.map(|token| PartitionWrite { token, changes, level }))
+    Ok(token.map(|token| PartitionWrite::new(token, changes, write.level)))
 }
 
 fn living_table<'a>(

@@ -30,7 +30,7 @@ use crate::faults::Fault;
 use crate::memory::Reservation;
 
 /// How many rows of one batch are read at once.
-const READS_AT_ONCE: usize = 32;
+const READS_AT_ONCE: usize = 256;
 
 /// A stamped row is in memory this many times: decoded, encoded, in the log, and in its messages.
 const COPIES: usize = 4;
@@ -60,12 +60,14 @@ struct StampedBatchRow {
 impl LoggedBatches<'_> {
     /// Returns the rows that the replicas must merge, grouped by CQL partition, and the result of
     /// each stamped change. `memory` grows with the rows.
+    ///
+    /// Each row has its own deadline, like each CQL partition of any batch. The first failure ends
+    /// all reads.
     pub(in crate::coord) async fn stamp_ahead(
         &self,
         writes: Vec<PartitionWrite>,
         dots: &Reservations<'_>,
         memory: &mut Reservation,
-        deadline: Instant,
     ) -> Result<(Vec<LoggedWrite>, WriteResult), BatchError> {
         let mut changed: BTreeMap<Bytes, BatchRowChanges> = BTreeMap::new();
         let mut all = Vec::with_capacity(writes.len());
@@ -87,8 +89,7 @@ impl LoggedBatches<'_> {
             all.push(LoggedWrite { level, rows });
         }
         let rewritten = RewrittenBytes::default();
-        let stamped =
-            changed.into_values().map(|row| self.stamp_row_ahead(row, &rewritten, dots, deadline));
+        let stamped = changed.into_values().map(|row| self.stamp_row_ahead(row, &rewritten, dots));
         let stamped: Vec<_> = stamped.collect();
         let mut stamped = stream::iter(stamped).buffer_unordered(READS_AT_ONCE);
         let (mut rows, mut result, mut bytes) = (BTreeMap::new(), WriteResult::default(), 0);
@@ -122,8 +123,8 @@ impl LoggedBatches<'_> {
         changed: BatchRowChanges,
         rewritten: &RewrittenBytes,
         dots: &Reservations<'_>,
-        deadline: Instant,
     ) -> Result<StampedBatchRow, BatchError> {
+        let deadline = self.coordinator.clock.now() + self.coordinator.timeouts.write;
         let refused = |error| BatchError::Refused { error, table: Arc::clone(&changed.table) };
         let FirstRead { row: mut before, replaceable, mut warnings, .. } =
             self.read_ahead(&changed, deadline).await.map_err(refused)?;
@@ -165,7 +166,7 @@ impl LoggedBatches<'_> {
     ) -> Lane<'a> {
         self.open_actors(deadline).await;
         let start = || self.actors.dots.read_start();
-        // A slow replica must leave time for the other rows, and then costs only a new actor.
+        // A slow replica must not use up the deadline, and then costs only a new actor.
         let now = self.coordinator.clock.now();
         let until = now + deadline.saturating_duration_since(now) / 2;
         let mut of_all = self.coordinator.faults.on(Fault::ReuseBatchActor).then(start);

@@ -23,14 +23,14 @@ impl Restarted {
     }
 
     async fn stamped(&self) -> LoggedBatch {
-        let deadline = self.coordinator.clock.now() + WAIT;
-        let dots = self.coordinator.logged_batches().actors.dots.begin();
+        self.stamped_of(self.write()).await
+    }
+
+    async fn stamped_of(&self, write: PartitionWrite) -> LoggedBatch {
+        let batches = self.coordinator.logged_batches();
+        let dots = batches.actors.dots.begin();
         let memory = &mut self.coordinator.memory().requests.empty();
-        let stamped = self
-            .coordinator
-            .logged_batches()
-            .stamp_ahead(vec![self.write()], &dots, memory, deadline)
-            .await;
+        let stamped = batches.stamp_ahead(vec![write], &dots, memory).await;
         LoggedBatch { holders: Vec::new(), writes: stamped.unwrap().0 }
     }
 }
@@ -67,12 +67,7 @@ async fn concurrent_batches_leave_siblings_that_a_batch_with_their_context_resol
     if let ReplicaMutation::Versioned { write, .. } = &mut resolved.changes[0].change {
         write.context = row.vector().clone();
     }
-    let deadline = restarted.coordinator.clock.now() + WAIT;
-    let dots = restarted.coordinator.logged_batches().actors.dots.begin();
-    let memory = &mut restarted.coordinator.memory().requests.empty();
-    let batches = restarted.coordinator.logged_batches();
-    let stamped = batches.stamp_ahead(vec![resolved], &dots, memory, deadline);
-    let stamped = stamped.await.unwrap().0;
+    let stamped = restarted.stamped_of(resolved).await.writes;
     restarted.coordinator.logged_batches().write_rows(&stamped[0]).await.unwrap();
     let row = restarted.row();
     assert_eq!((row.versions().len(), row.vector().len()), (1, 2), "an actor is reused");

@@ -20,7 +20,7 @@ impl Restarted {
     fn cells_write(&self, level: Consistency) -> PartitionWrite {
         let (table, key) = (Arc::clone(&self.cells), self.cells_key());
         let changes = vec![RowChange::cells(table, key, Self::operand())];
-        PartitionWrite { token: Token::new(0), changes, level }
+        PartitionWrite::new(Token::new(0), changes, level)
     }
 
     fn cells_here(&self) -> Option<RowCopy> {

@@ -32,6 +32,9 @@ use crate::peer::{Body, CallError, PeerAnswer, PeerRequest, Refusal, RowList, en
 /// acknowledged a write that timed out.
 const ANSWER_EARLY_DIVISOR: u32 = 20;
 
+/// The byte before each change of a divisible write. No [`ForwardedChange`] begins with it.
+const DIVISIBLE: u8 = 0x7F;
+
 /// The internode encoding of one row's change. It is sent together with the row's key.
 ///
 /// What earlier releases do not know follows it: the [`Origin`] and its clock in a merge table, and
@@ -158,6 +161,9 @@ impl Coordinator {
     ) -> Option<Result<WriteResult, WriteError>> {
         let mut body = forwarded_body(write);
         plant!(self.faults, EraseUnset, body = forwarded_body(&without_upserts(write)));
+        if body.len() > self.size_max(write) {
+            return Some(Err(WriteError::TooLarge));
+        }
         let spares = versioned(write).any(|it| !it.spared.is_empty());
         let stand_in = plan.first_stand_in();
         let as_stand_in = stand_in.is_some();
@@ -179,7 +185,13 @@ impl Coordinator {
                 continue;
             }
             let request = PeerRequest::Write { level: write.level, as_stand_in };
-            let body = Body::from_iter([body.clone()]);
+            let mut body = body.clone();
+            if write.is_divisible
+                && self.cluster.supports(to, Feature::DivisibleWrites) != Some(true)
+            {
+                body = forwarded_body(&PartitionWrite { is_divisible: false, ..write.clone() });
+            }
+            let body = Body::from_iter([body]);
             let reply = match self.call(plan, to, request, body, deadline).await {
                 Ok(reply) => reply,
                 Err(CallError::NotSent { why, .. }) => {
@@ -236,7 +248,7 @@ impl ForwardedRow {
 }
 
 /// Returns the changes to rows of siblings tables.
-fn versioned(write: &PartitionWrite) -> impl Iterator<Item = &Write> {
+pub(super) fn versioned(write: &PartitionWrite) -> impl Iterator<Item = &Write> {
     write.changes.iter().filter_map(|change| match &change.change {
         ReplicaMutation::Versioned { write, .. } => Some(write),
         ReplicaMutation::Cells { .. } => None,
@@ -283,7 +295,10 @@ pub(in crate::coord) fn forwarded_body(write: &PartitionWrite) -> Bytes {
             }
             _ => postcard::to_stdvec(&forwarded),
         };
-        let forwarded = forwarded.expect("serializing a write cannot fail");
+        let mut forwarded = forwarded.expect("serializing a write cannot fail");
+        if write.is_divisible {
+            forwarded.insert(0, DIVISIBLE);
+        }
         rows.push(change.change.key(), &forwarded);
     }
     rows.into_body()
@@ -296,14 +311,16 @@ pub(in crate::coord) fn read_forwarded(
     level: Consistency,
     limits: SiblingLimits,
 ) -> Option<PartitionWrite> {
-    let (first_table, first_key, _) = changes.first()?;
+    let (first_table, first_key, first_body) = changes.first()?;
+    let is_divisible = first_body.starts_with(&[DIVISIBLE]);
     let keyspace = first_table.keyspace.clone();
     let token = first_key.token();
     let read = |(table, key, body): (Arc<Table>, RowKey, Bytes)| {
         if table.keyspace != keyspace || key.token() != token {
             return None;
         }
-        let (forwarded, rest) = postcard::take_from_bytes(&body).ok()?;
+        let body = body.strip_prefix(&[DIVISIBLE]).unwrap_or(&body);
+        let (forwarded, rest) = postcard::take_from_bytes(body).ok()?;
         Some(match forwarded {
             ForwardedChange::Versioned { context, mut change, now, write_time, reads_first } => {
                 let mut spared = Vec::new();
@@ -322,7 +339,7 @@ pub(in crate::coord) fn read_forwarded(
         })
     };
     let changes = changes.into_iter().map(read).collect::<Option<Vec<_>>>()?;
-    Some(PartitionWrite { token, changes, level })
+    Some(PartitionWrite { token, changes, level, is_divisible })
 }
 
 /// Decodes the last part of a message, which earlier releases omit.

@@ -31,9 +31,6 @@ use crate::coord::{Coordinator, Slices, SlicesRead};
 use crate::faults::plant;
 use crate::replica::RangeDelete;
 
-/// The number of rows in one write of a sweep.
-const ROWS_AT_ONCE: usize = 100;
-
 /// The number of ranges that are read or swept at once.
 const RANGES_AT_ONCE: usize = 32;
 
@@ -248,8 +245,7 @@ impl<'a> RangeDeleter<'a> {
                     changes.push(RowChange::versioned(table, key, Write::clone(&write), false));
                 }
             }
-            for changes in changes.chunks(ROWS_AT_ONCE) {
-                let write = PartitionWrite { token, changes: changes.to_vec(), level };
+            for write in PartitionWrite::new(token, changes, level).into_parts() {
                 coordinator.write(write).await.ok()?;
             }
             match page.resume_after.map(|last| read.range.after(&last)) {

@@ -10,7 +10,6 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures::future::join_all;
 use futures::{StreamExt, stream};
 use repair::changes::Cause;
 use repair::version::{Change, Replaceable, VersionVector, WriteWarning, WriteWarnings};
@@ -32,8 +31,8 @@ use crate::replica::{StampCheck, StampListener, StampedRows, WriteFailure};
 use crate::trace::Component;
 
 /// How many groups of rows, or single rows, a write reads at once.
-const GROUPS_AT_ONCE: usize = 8;
-const READS_AT_ONCE: usize = 128;
+const GROUPS_AT_ONCE: usize = 16;
+const READS_AT_ONCE: usize = 512;
 
 /// A group has at most this many rows, and this many bytes of keys.
 const ROWS_PER_GROUP: usize = 256;
@@ -51,6 +50,10 @@ impl WriteInFlight {
 
     fn has_change(&self, is_wanted: impl Fn(&RowChange) -> bool) -> bool {
         self.with_request(|request| request.write.changes.iter().any(is_wanted)) == Some(true)
+    }
+
+    fn size_max(&self) -> usize {
+        self.with_request(|it| self.coordinator.size_max(&it.write)).unwrap_or(usize::MAX)
     }
 
     /// Reads the rows that the write needs for `purpose`.
@@ -100,6 +103,9 @@ impl WriteInFlight {
             coordinator.replica.note_large_row(table);
         }
         match self.read_rows(&coordinator, &reads, purpose).await {
+            Err(ReadError::OverLimit { bytes }) => {
+                return self.event(|op| op.on_stamp_failed(&WriteFailure::OverLimit { bytes }));
+            }
             found if purpose == ReadPurpose::Base => {
                 let warnings = match self.merge_bases(found.ok()).await {
                     Ok(warnings) => warnings,
@@ -159,7 +165,7 @@ impl WriteInFlight {
             if is_optional { coordinator.halfway_to(self.deadline) } else { self.deadline };
         let memory = coordinator.memory().requests.empty();
         let rows = reads.iter().map(|_| None).collect();
-        let mut found = FoundRows { reads, rows, bytes: 0, memory };
+        let mut found = FoundRows { reads, rows, bytes: 0, bytes_max: self.size_max(), memory };
         let read = |group| coordinator.read_before_stamp(reads, group, purpose, deadline);
         found.add(groups_of(reads), GROUPS_AT_ONCE, read).await?;
         // A group returns no rows if each needs a read of its own.
@@ -185,6 +191,8 @@ impl WriteInFlight {
             request.write.changes[0].table.id
         });
         let Some(table) = table else { return };
+        // `bytes` is an estimate, so only the stamp can tell that the write is too large.
+        let bytes = bytes.min(self.size_max());
         let this = Arc::clone(self);
         self.coordinator.spawn_heavy(async move {
             let Some(permit) = coordinator.reserve_for_write(table, bytes, this.deadline).await
@@ -235,13 +243,14 @@ impl WriteInFlight {
         let count = changes.len();
         coordinator.trace.note(Component::Replica, || format!("Stamping here: {count} changes"));
         let bytes_max = permit.as_deref().map_or(coordinator.memory().large_bytes, Permit::bytes);
+        let bytes_max = bytes_max.min(self.size_max());
         let has_read = |change: &ReplicaMutation| {
             change.cell_write().is_some_and(|cells| cells.found.is_some())
         };
         let mut ends_read = changes.iter().any(has_read);
         plant!(coordinator.faults, StampAfterCleanup, ends_read = false);
-        let listener =
-            PendingStamp { write: Arc::clone(self), ends_read, is_sent: false, _permit: permit };
+        let write = Arc::clone(self);
+        let listener = PendingStamp { write, ends_read, is_sent: false, permit };
         coordinator.replica.write_with_callback(changes, &missed, bytes_max, listener);
     }
 }
@@ -252,7 +261,7 @@ struct PendingStamp {
     /// Whether the stamp's row counts as this node's response to the read before the write.
     ends_read: bool,
     is_sent: bool,
-    _permit: Option<Arc<Permit>>,
+    permit: Option<Arc<Permit>>,
 }
 
 impl StampListener for PendingStamp {
@@ -282,7 +291,9 @@ impl StampListener for PendingStamp {
             Err(_) if self.is_sent => {
                 self.write.event(|op| op.on_failed(self.write.coordinator.cluster.me()));
             }
-            Err(WriteFailure::OverLimit { bytes }) => {
+            Err(WriteFailure::OverLimit { bytes })
+                if self.permit.as_ref().is_none_or(|it| it.bytes() < self.write.size_max()) =>
+            {
                 self.write.stamp_with_memory(self.write.coordinator.for_request(None, 0), bytes);
             }
             Err(WriteFailure::Withdrawn) if self.write.is_overdue() => {
@@ -301,6 +312,7 @@ struct FoundRows<'a> {
     /// The result of each read.
     rows: Vec<Option<FirstRead>>,
     bytes: usize,
+    bytes_max: usize,
     memory: Reservation,
 }
 
@@ -331,6 +343,9 @@ impl FoundRows<'_> {
         for (slot, found) in self.rows[first..].iter_mut().zip(rows) {
             self.bytes += found.memory();
             *slot = Some(found);
+        }
+        if self.bytes > self.bytes_max {
+            return Err(ReadError::OverLimit { bytes: self.bytes });
         }
         if self.memory.resize(self.bytes) { Ok(()) } else { Err(ReadError::Overloaded) }
     }
@@ -398,29 +413,37 @@ impl Coordinator {
     /// Returns whether that succeeded.
     ///
     /// # Errors
-    /// The merge needs an actor epoch that the store cannot issue, the disk is full, or the
-    /// stand-in quota is used up.
+    /// The merge needs an actor epoch that the store cannot issue, the disk is full, the
+    /// stand-in quota is used up, or the write is too large.
     async fn fetch_history(
         &self,
         plan: &ReplicaPlan,
         write: &PartitionWrite,
         deadline: Instant,
     ) -> Result<bool, WriteFailure> {
-        let reads =
-            write.changes.iter().map(async |RowChange { table, change, .. }| match change {
-                ReplicaMutation::Versioned { key, write }
-                    if write.context != VersionVector::default() =>
-                {
-                    let context = Some(write.context.clone());
-                    let read = row_read(table, key, Consistency::One, context);
-                    let row = self.read_row_by(&read, deadline).await.ok()?;
-                    Some(Some((key.as_bytes().clone(), Bytes::from(row.row.encode()))))
-                }
-                _ => Some(None),
-            });
-        let learnt: Option<Vec<_>> = join_all(reads).await.into_iter().collect();
-        let Some(learnt) = learnt else { return Ok(false) };
-        self.merge_fetched(plan, learnt.into_iter().flatten().collect()).await
+        let to_read = |RowChange { table, change, .. }: &RowChange| match change {
+            ReplicaMutation::Versioned { key, write } if !write.context.is_empty() => {
+                Some(row_read(table, key, Consistency::One, Some(write.context.clone())))
+            }
+            _ => None,
+        };
+        let reads: Vec<_> = write.changes.iter().filter_map(to_read).collect();
+        let fetch = |read: RowRead| async move {
+            let found = self.read_row_by(&read, deadline).await.ok()?;
+            Some((read.key.as_bytes().clone(), Bytes::from(found.row.encode())))
+        };
+        let mut fetched = stream::iter(reads).map(fetch).buffered(READS_AT_ONCE);
+        let mut rows = Vec::new();
+        let mut bytes = 0;
+        while let Some(found) = fetched.next().await {
+            let Some((key, row)) = found else { return Ok(false) };
+            bytes += row.len();
+            if bytes > self.size_max(write) {
+                return Err(WriteFailure::OverLimit { bytes });
+            }
+            rows.push((key, row));
+        }
+        self.merge_fetched(plan, rows).await
     }
 
     /// Merges rows locally, with the result of [`Self::fetch_history`]. A stand-in stores hints
