@@ -162,7 +162,7 @@ fn the_changes_to_a_partition_are_divided_only_if_they_are_too_large() -> Result
             .define(&[&format!("CREATE TABLE app.{mode} ({columns}) WITH conflict = '{mode}'")])?;
     }
     let last = "WHERE p = 0 AND k = 699";
-    // One of the coordinators is no replica.
+    // One of the coordinators is not a replica.
     for mut client in cluster.clients::<4>()? {
         client.run(&format!("UPDATE app.merge SET n = n + {} {last}", i64::MAX))?;
         let refusal = client.refusal(&rows("UPDATE app.merge SET n = n + 1"))?;
