@@ -198,6 +198,22 @@ fn the_changes_to_a_partition_are_divided_only_if_they_are_too_large() -> Result
 }
 
 #[test]
+fn an_update_whose_copies_would_overflow_the_peer_queues_is_divided() -> Result<()> {
+    let builder = Cluster::builder("many-keys-queues").nodes(5).set("node.memory_bytes=512MiB");
+    let cluster = builder.start()?;
+    cluster
+        .define_app(5, &["CREATE TABLE app.t (p int, k int, v text, n int, PRIMARY KEY (p, k))"])?;
+    let mut client = cluster.nodes()[0].client()?;
+    // The first statement has 7 MB. The second doubles that, and sends it four times.
+    for assignment in [format!("v = '{}'", "v".repeat(7_000)), "n = 1".to_owned()] {
+        let update = format!("UPDATE app.t SET {assignment} WHERE p = 0 AND KEYS");
+        client.run_at(&with_keys(&update, 1_000), Consistency::All)?;
+    }
+    ensure!(client.warnings().iter().any(|it| it.contains("not atomically")));
+    cluster.finish()
+}
+
+#[test]
 fn a_long_insert_into_a_merge_table_succeeds_over_slow_links_and_fails_over_stalled_ones()
 -> Result<()> {
     let table = "CREATE TABLE app.t (k int PRIMARY KEY, v int) WITH conflict = 'merge'";

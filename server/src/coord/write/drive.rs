@@ -168,7 +168,7 @@ impl Coordinator {
         // LWW cells and rows that are already stamped can be sent from any node.
         if let Some(rows) = request.rows_to_merge() {
             let bytes: usize = rows.iter().map(|(key, row)| key.len() + row.len()).sum();
-            if bytes > self.size_max(&request.write) && request.stamped.is_none() {
+            if bytes > self.size_max(&plan, &request.write) && request.stamped.is_none() {
                 return self.respond(request, Err(WriteError::TooLarge));
             }
             if bytes > self.memory().large_bytes
@@ -204,11 +204,18 @@ impl Coordinator {
         }
     }
 
-    /// The most bytes of changes and stored rows that a write may handle. The resulting rows are
-    /// a little larger. They must fit in a message, and in the queues to two other replicas.
-    fn size_max(&self, write: &PartitionWrite) -> usize {
-        let room = self.pool.row_bytes_max().min(self.memory().peer_queues.max());
-        if write.is_divisible { room / 2 } else { usize::MAX }
+    /// The most bytes of changes and stored rows that a write may handle. The resulting rows must
+    /// fit in a message, and a copy for each other replica must fit in the queues.
+    fn size_max(&self, plan: &ReplicaPlan, write: &PartitionWrite) -> usize {
+        if !write.is_divisible {
+            return usize::MAX;
+        }
+        let me = self.cluster.me();
+        let copies = plan.targets.replicas.iter().filter(|host| **host != me).count();
+        let queued_max = self.memory().peer_queues.max() / copies.max(2);
+        let room = queued_max.min(self.pool.row_bytes_max() / 2);
+        // An UPDATE without a context adds a sibling, which doubles the row.
+        if write.changes.iter().any(RowChange::reads_base) { room / 2 } else { room }
     }
 
     /// Waits for the memory of a large write that needs no stamp, and then makes its first attempt.

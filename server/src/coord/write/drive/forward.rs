@@ -161,7 +161,7 @@ impl Coordinator {
     ) -> Option<Result<WriteResult, WriteError>> {
         let mut body = forwarded_body(write);
         plant!(self.faults, EraseUnset, body = forwarded_body(&without_upserts(write)));
-        if body.len() > self.size_max(write) {
+        if body.len() > self.size_max(plan, write) {
             return Some(Err(WriteError::TooLarge));
         }
         let spares = versioned(write).any(|it| !it.spared.is_empty());
@@ -184,14 +184,14 @@ impl Coordinator {
                 refusal = WriteError::NotReady;
                 continue;
             }
-            let request = PeerRequest::Write { level: write.level, as_stand_in };
-            let mut body = body.clone();
+            // An earlier release would apply a write that is too large, and fail to replicate it.
             if write.is_divisible
                 && self.cluster.supports(to, Feature::DivisibleWrites) != Some(true)
             {
-                body = forwarded_body(&PartitionWrite { is_divisible: false, ..write.clone() });
+                return Some(Err(WriteError::TooLarge));
             }
-            let body = Body::from_iter([body]);
+            let request = PeerRequest::Write { level: write.level, as_stand_in };
+            let body = Body::from_iter([body.clone()]);
             let reply = match self.call(plan, to, request, body, deadline).await {
                 Ok(reply) => reply,
                 Err(CallError::NotSent { why, .. }) => {

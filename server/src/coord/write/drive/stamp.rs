@@ -24,7 +24,7 @@ use super::read_first::{FirstRead, ReadPurpose};
 use crate::coord::error::ReadError;
 use crate::coord::placement::drive::replica_plan::ReplicaPlan;
 use crate::coord::write::WriteOp;
-use crate::coord::{Coordinator, RequestCoordinator};
+use crate::coord::{Coordinator, ROWS_AT_ONCE, RequestCoordinator};
 use crate::faults::plant;
 use crate::memory::{Permit, Reservation};
 use crate::replica::{StampCheck, StampListener, StampedRows, WriteFailure};
@@ -32,7 +32,7 @@ use crate::trace::Component;
 
 /// How many groups of rows, or single rows, a write reads at once.
 const GROUPS_AT_ONCE: usize = 16;
-const READS_AT_ONCE: usize = 512;
+const READS_AT_ONCE: usize = ROWS_AT_ONCE;
 
 /// A group has at most this many rows, and this many bytes of keys.
 const ROWS_PER_GROUP: usize = 256;
@@ -53,7 +53,7 @@ impl WriteInFlight {
     }
 
     fn size_max(&self) -> usize {
-        self.with_request(|it| self.coordinator.size_max(&it.write)).unwrap_or(usize::MAX)
+        self.with_request(|it| self.coordinator.size_max(&self.plan, &it.write)).unwrap_or(usize::MAX)
     }
 
     /// Reads the rows that the write needs for `purpose`.
@@ -438,7 +438,7 @@ impl Coordinator {
         while let Some(found) = fetched.next().await {
             let Some((key, row)) = found else { return Ok(false) };
             bytes += row.len();
-            if bytes > self.size_max(write) {
+            if bytes > self.size_max(plan, write) {
                 return Err(WriteFailure::OverLimit { bytes });
             }
             rows.push((key, row));
