@@ -60,6 +60,7 @@ impl Catalog {
         Ok(table.map(|table| SiblingsTable {
             key: table.primary_key().cloned().collect(),
             partition: table.partition_key.len(),
+            statics: static_columns(session, &name),
             name,
         }))
     }

@@ -12,8 +12,11 @@
 //!                                  RETURNING writetime(), writenode(), context(), sibling_count()
 //! ```
 //!
-//! The statements in a BATCH get contexts too. A BATCH returns no rows, so the shell then forgets
-//! the contexts of the rows that it wrote. A statement or a batch with `IF` is sent unchanged.
+//! The statements in a BATCH get contexts too, unless one has `IF`. A BATCH or a write with `IF`
+//! returns no contexts, so the shell then forgets those of the rows that it wrote.
+//!
+//! The static columns of a CQL partition count as a separate row. The server pairs their context
+//! with that of a regular row. The shell stores the halves apart, and pairs them again for a write.
 //!
 //! Invariant: a context is kept only if every version that it covers was shown to the user or
 //! written by this shell. A write therefore never replaces a version that the user could not have
@@ -26,16 +29,18 @@ mod observe;
 mod rewrite;
 mod split;
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use bytes::Bytes;
 use driver::KeyColumn;
 use lru::LruCache;
 
 pub(crate) use observe::{Read, Seen};
 pub(crate) use rewrite::{
-    RewrittenSelect, RewrittenWrite, add_context, context_marker, is_conditional, level_of,
+    RewrittenSelect, RewrittenWrite, add_context, context_marker, is_conditional, may_outdate,
     table_in_batch,
 };
-pub(crate) use split::{as_batch, by_row};
+pub(crate) use split::{ChangingCalls, as_batch, by_partition, by_row, has_in};
 
 /// A siblings table.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -46,6 +51,8 @@ pub(crate) struct SiblingsTable {
     pub(crate) key: Vec<KeyColumn>,
     /// How many of them form the partition key, which identifies the static columns.
     pub(crate) partition: usize,
+    /// The names of its static columns.
+    pub(crate) statics: BTreeSet<String>,
 }
 
 /// The full name of a table.
@@ -71,9 +78,12 @@ pub(crate) const CONTEXTS_MAX: usize = 10_000;
 pub(crate) struct Contexts {
     /// The limit of both maps. They allocate as they grow, because the user may set any limit.
     max: usize,
-    known: LruCache<RowName, Seen>,
+    /// Each context, with its table's count in `doubts` when it was stored.
+    known: LruCache<RowName, (Seen, Option<u64>)>,
     /// Rows whose contexts were evicted.
     forgotten: LruCache<RowName, ()>,
+    /// How often the shell has written rows of each table without knowing their keys.
+    doubts: BTreeMap<TableName, u64>,
 }
 
 /// The result of looking up a row's context.
@@ -81,6 +91,8 @@ pub(crate) struct Contexts {
 pub(crate) enum Recall {
     /// The context is known.
     Known(Seen),
+    /// The context is known, but the shell may have written the row since.
+    Doubtful(Seen),
     /// The context was evicted to make room for others.
     Forgotten,
     /// The row has no known context.
@@ -90,7 +102,8 @@ pub(crate) enum Recall {
 impl Contexts {
     /// Creates an empty cache for at most `max` contexts.
     pub(crate) fn new(max: usize) -> Self {
-        Self { max, known: LruCache::unbounded(), forgotten: LruCache::unbounded() }
+        let doubts = BTreeMap::new();
+        Self { max, known: LruCache::unbounded(), forgotten: LruCache::unbounded(), doubts }
     }
 
     /// Returns the capacity in rows.
@@ -100,8 +113,10 @@ impl Contexts {
 
     /// Looks up the context of a row.
     pub(crate) fn recall(&mut self, row: &RowName) -> Recall {
+        let now = self.doubts.get(&row.table).copied();
         match self.known.get(row) {
-            Some(seen) => Recall::Known(seen.clone()),
+            Some((seen, doubts)) if *doubts == now => Recall::Known(seen.clone()),
+            Some((seen, _)) => Recall::Doubtful(seen.clone()),
             None if self.forgotten.get(row).is_some() => Recall::Forgotten,
             None => Recall::Unknown,
         }
@@ -110,7 +125,8 @@ impl Contexts {
     /// Stores the latest context of a row.
     pub(crate) fn remember(&mut self, row: RowName, seen: Seen) {
         self.forgotten.pop(&row);
-        self.known.put(row, seen);
+        let doubts = self.doubts.get(&row.table).copied();
+        self.known.put(row, (seen, doubts));
         if self.known.len() > self.max
             && let Some((oldest, _)) = self.known.pop_lru()
         {
@@ -127,11 +143,17 @@ impl Contexts {
         self.forgotten.pop(row);
     }
 
-    /// Like [`Self::forget`], for several rows.
-    pub(crate) fn forget_all(&mut self, rows: &[RowName]) {
-        for row in rows {
-            self.forget(row);
+    /// Discards the contexts of the tables that pass the test.
+    pub(crate) fn forget_tables(&mut self, is_gone: impl Fn(&TableName) -> bool) {
+        let rows = self.known.iter().map(|(row, _)| row);
+        for row in rows.filter(|row| is_gone(&row.table)).cloned().collect::<Vec<_>>() {
+            self.forget(&row);
         }
+    }
+
+    /// Notes a write to unknown rows of a table. Its contexts stay, because most are still current.
+    pub(crate) fn doubt(&mut self, table: TableName) {
+        *self.doubts.entry(table).or_default() += 1;
     }
 
     /// Discards all contexts.

@@ -8,8 +8,12 @@ use driver::{Answer, Column, Row};
 use types::Value;
 
 use super::rewrite::{APPENDED, KeyPlace};
-use super::{Contexts, RewrittenSelect, RewrittenWrite, RowName};
+use super::{Contexts, Recall, RewrittenSelect, RewrittenWrite, RowName};
 use crate::common::print::Sibling;
+
+/// The first byte of a pair of contexts. The length of the row's context follows as a `u32`, then
+/// that context, then the context of the static columns. The server's `seal::pair` defines this.
+const PAIR: u8 = 2;
 
 /// The last seen state of a row.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -18,6 +22,15 @@ pub(crate) struct Seen {
     pub(crate) context: Bytes,
     /// How many versions it had.
     pub(crate) versions: u32,
+}
+
+impl Seen {
+    /// Adds the context of the static columns.
+    pub(crate) fn paired(self, statics: &Self) -> Self {
+        let length = u32::try_from(self.context.len()).unwrap_or(u32::MAX).to_be_bytes();
+        let parts: [&[u8]; 4] = [&[PAIR], &length, &self.context, &statics.context];
+        Self { context: parts.concat().into(), ..self }
+    }
 }
 
 /// A result row that should be shown.
@@ -55,6 +68,10 @@ impl RewrittenSelect {
             let rows = &page.rows[begin..begin + run.len()];
             if self.shows_absent || versions(&rows[0]) > 0 {
                 shown.extend(siblings(rows, begin));
+                if let Some(RowName { table, key }) = &run[0] {
+                    let key = key[..self.partition].to_vec();
+                    remember_static(&rows[0], RowName { table: table.clone(), key }, contexts);
+                }
             }
             remember(rows, run[0].as_ref(), contexts);
             begin += run.len();
@@ -98,8 +115,18 @@ impl RewrittenSelect {
 
 /// Stores the context of a row, if `rows` has all the versions that it covers.
 fn remember(rows: &[Row], name: Option<&RowName>, contexts: &mut Contexts) {
-    if let (Some(name), Some(context), true) = (name, context(&rows[0]), is_whole(rows)) {
+    if let (Some(name), Some((context, _)), true) = (name, context(&rows[0]), is_whole(rows)) {
         contexts.remember(name.clone(), Seen { context, versions: versions(&rows[0]) });
+    }
+}
+
+/// Stores the context of the static columns that come with a row. It covers only their newest
+/// version, so it does not replace the context of a read that has shown their siblings.
+fn remember_static(row: &Row, name: RowName, contexts: &mut Contexts) {
+    if let Some((_, Some(context))) = context(row)
+        && !matches!(contexts.recall(&name), Recall::Known(Seen { versions: 2.., .. }))
+    {
+        contexts.remember(name, Seen { context, versions: 1 });
     }
 }
 
@@ -160,9 +187,13 @@ fn versions(row: &Row) -> u32 {
     count.unwrap_or(1) // A row of a table without contexts.
 }
 
-/// Returns the row's context, or `None` if the row was never written.
-fn context(row: &Row) -> Option<Bytes> {
-    row.raw(place(row, "context")?).filter(|context| !context.is_empty()).cloned()
+/// Returns the row's context, and that of the static columns if they were selected.
+fn context(row: &Row) -> Option<(Bytes, Option<Bytes>)> {
+    let context = row.raw(place(row, "context")?).filter(|context| !context.is_empty())?;
+    let Some(pair) = context.strip_prefix(&[PAIR]) else { return Some((context.clone(), None)) };
+    let (length, both) = pair.split_first_chunk()?;
+    let (own, statics) = both.split_at_checked(u32::from_be_bytes(*length) as usize)?;
+    Some((context.slice_ref(own), Some(context.slice_ref(statics))))
 }
 
 /// The state of a row after a write.
@@ -205,7 +236,13 @@ impl RewrittenWrite {
         let is_expected = versions <= u32::from(!self.is_removal);
         let are_shown = self.is_shown && is_whole(&answer.rows);
         contexts.forget(&self.row);
-        if let Some(context) = context(row)
+        if let Some(name) = &self.static_row {
+            contexts.forget(name);
+            if is_expected && self.has_newest_static(row) {
+                remember_static(row, name.clone(), contexts);
+            }
+        }
+        if let Some((context, _)) = context(row)
             && (is_expected || are_shown)
         {
             contexts.remember(self.row.clone(), Seen { context, versions });
@@ -216,6 +253,13 @@ impl RewrittenWrite {
             Some(before) if before.versions > 1 => WriteOutcome::Resolved(before.versions),
             _ => WriteOutcome::Plain,
         }
+    }
+
+    /// Whether the newest version of the static columns is from the same write as `row`.
+    fn has_newest_static(&self, row: &Row) -> bool {
+        let places = (0..row.columns().len()).rev().take(self.appended).skip(APPENDED.len());
+        let mut times = places.filter_map(|place| row.value(place).ok()?);
+        times.all(|time| Some(time) == selected(row, "writetime"))
     }
 }
 

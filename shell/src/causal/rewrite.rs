@@ -1,13 +1,12 @@
 //! Rewrites the user's statements so that they fetch and send causal contexts.
 
-use std::collections::BTreeSet;
-
 use bytes::Bytes;
 use driver::KeyColumn;
 use serde_json::{Map, Value as Json};
 use sql::{
-    Attribute, Batch, BatchStatement, Comparison, Delete, InList, Insert, Literal, Name, Qualified,
-    Relation, Select, Selection, Selector, Statement, Subject, Term, TermKind, Test, Update,
+    Attribute, BatchStatement, Comparison, Delete, InList, Insert, Literal, Missing, Name,
+    Qualified, Relation, Select, Selection, Selector, Statement, Subject, Target, Term, TermKind,
+    Test, Update,
 };
 use types::{Consistency, Value};
 
@@ -50,9 +49,13 @@ pub(crate) enum KeyPlace {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct RewrittenWrite {
     /// The statement without a remembered context.
-    statement: Statement,
+    statement: BatchStatement,
     /// The row that is written.
     pub(crate) row: RowName,
+    /// The static columns, if they are written together with a regular row.
+    pub(crate) static_row: Option<RowName>,
+    /// How many columns were appended.
+    pub(crate) appended: usize,
     /// Whether the user's statement has a RETURNING clause.
     pub(crate) is_shown: bool,
     /// Whether the statement deletes the whole row.
@@ -75,7 +78,7 @@ impl RewrittenSelect {
         let is_of_rows = (!select.is_distinct || shows_static())
             && !select.is_json
             && select.group_by.is_empty()
-            && !select.selections.iter().any(|selection| is_aggregate(&selection.selector));
+            && !select.selections.iter().any(|selection| selection.selector.is_aggregate());
         if !is_of_rows {
             return None;
         }
@@ -106,92 +109,103 @@ impl RewrittenSelect {
             shows_context: names_context,
         })
     }
+
+    /// Returns the read of all versions of one row, or of the static columns of a CQL partition.
+    pub(crate) fn of_row(row: &RowName, table: &SiblingsTable) -> Option<Self> {
+        let quoted = |name: &String| Name::new(name).to_string();
+        let mut relations = Vec::new();
+        for (column, bytes) in table.key.iter().zip(&row.key) {
+            let value = Value::decode(&column.kind, bytes).ok()?;
+            relations.push(format!("{} = {value}", quoted(&column.name)));
+        }
+        let mut columns = "*".to_owned();
+        if row.key.len() < table.key.len() {
+            let key = table.key[..table.partition].iter().map(|it| &it.name);
+            let names: Vec<_> = key.chain(&table.statics).map(quoted).collect();
+            columns = format!("DISTINCT {}", names.join(", "));
+        }
+        let from = format!("{}.{}", quoted(&table.name.keyspace), quoted(&table.name.table));
+        let text = format!("SELECT {columns} FROM {from} WHERE {}", relations.join(" AND "));
+        let Ok(Statement::Select(select)) = sql::parse(&text) else { return None };
+        Self::of(&select, table)
+    }
 }
 
 impl RewrittenWrite {
-    /// Rewrites a write. Returns `None` if it must be sent unchanged because it is conditional or
-    /// does not identify a single row by constants.
-    pub(crate) fn of(statement: &Statement, table: &SiblingsTable) -> Option<Self> {
-        let mut statement = statement.clone();
-        let (key, is_removal) = match &statement {
-            Statement::Insert(insert) => (key_of_insert(insert, table)?, false),
-            Statement::Update(Update { relations, condition: None, .. }) => {
-                (key_of_relations(relations, table)?, false)
+    /// Rewrites a write. Returns `None` if it does not identify a single row by constants.
+    pub(crate) fn of(statement: &BatchStatement, table: &SiblingsTable) -> Option<Self> {
+        let (key, columns): (_, Vec<&Name>) = match statement {
+            BatchStatement::Insert(insert) => {
+                (key_of_insert(insert, table)?, insert.columns.iter().collect())
             }
-            Statement::Delete(Delete { targets, relations, condition: None, .. }) => {
-                (key_of_relations(relations, table)?, targets.is_empty())
+            BatchStatement::Update(Update { relations, assignments, .. }) => {
+                let columns = assignments.iter().map(|it| it.target.column());
+                (key_of_relations(relations, table)?, columns.collect())
             }
-            _ => return None,
+            BatchStatement::Delete(Delete { relations, targets, .. }) => {
+                (key_of_relations(relations, table)?, targets.iter().map(Target::column).collect())
+            }
         };
+        let is_removal = columns.is_empty() && matches!(statement, BatchStatement::Delete(_));
         // No single context covers all rows of a partition.
         if is_removal && key.len() < table.key.len() {
             return None;
         }
-        let takes_context = using(&mut statement)?.context().is_none();
-        let level = level_of(using(&mut statement)?);
-        let returning = returning(&mut statement)?;
-        let is_shown = !returning.is_empty();
-        returning.extend(asked());
-        let row = RowName { table: table.name.clone(), key };
-        Some(Self { statement, row, is_shown, is_removal, takes_context, level })
-    }
+        let is_static = |name: &&Name| table.statics.contains(&name.text);
+        let is_only_static = !columns.is_empty() && columns.iter().all(is_static);
+        let name = |key: &[Bytes]| RowName { table: table.name.clone(), key: key.to_vec() };
+        let row = name(if is_only_static { &key[..table.partition] } else { &key });
+        let has_static = columns.iter().any(is_static) || has_static_json(statement, table);
+        let static_row = Some(name(&key[..table.partition])).filter(|it| has_static && *it != row);
 
-    /// Like [`Self::of`], for a statement in a batch. The result is not for sending.
-    pub(crate) fn in_batch(statement: &BatchStatement, table: &SiblingsTable) -> Option<Self> {
-        let statement = match statement.clone() {
-            BatchStatement::Insert(insert) => Statement::Insert(insert),
-            BatchStatement::Update(update) => Statement::Update(update),
-            BatchStatement::Delete(delete) => Statement::Delete(delete),
-        };
-        Self::of(&statement, table)
-    }
-
-    /// How many columns were appended.
-    pub(crate) const APPENDED: usize = APPENDED.len();
-
-    /// Returns the read of the row, if this write changes some of its columns and lacks a context.
-    /// `statics` names the table's static columns.
-    pub(crate) fn select(
-        &self,
-        table: &SiblingsTable,
-        statics: &BTreeSet<String>,
-    ) -> Option<RewrittenSelect> {
-        let (from, relations) = match &self.statement {
-            _ if self.is_removal || !self.takes_context => return None,
-            Statement::Update(update) => (&update.table, &update.relations),
-            Statement::Delete(delete) => (&delete.table, &delete.relations),
-            _ => return None,
-        };
-        let Ok(Statement::Select(mut select)) = sql::parse(&format!("SELECT * FROM {from}")) else {
-            return None;
-        };
-        select.relations.clone_from(relations);
-        if self.row.key.len() < table.key.len() {
-            let names = table.key[..table.partition].iter().map(|it| &it.name).chain(statics);
-            let columns = names.map(|name| Selector::Column(name.as_str().into()));
-            select.selections = columns.map(Selection::from).collect();
-            select.is_distinct = true;
+        let mut statement = statement.clone();
+        let (using, returning) = clauses(&mut statement);
+        let takes_context = using.context().is_none();
+        let level = using.consistency();
+        let shown = returning.len();
+        // These make the server return the static context, and tell which write it ends with.
+        for column in table.statics.iter().filter(|_| static_row.is_some()) {
+            let arguments = vec![Selector::Column(Name::new(column))];
+            returning.push(Selector::Call { function: "maxwritetime".into(), arguments }.into());
         }
-        RewrittenSelect::of(&select, table)
+        returning.extend(asked());
+        let appended = returning.len() - shown;
+        let is_shown = shown > 0;
+        Some(Self {
+            statement,
+            row,
+            static_row,
+            appended,
+            is_shown,
+            is_removal,
+            takes_context,
+            level,
+        })
+    }
+
+    /// Returns the row that is written, and then its static columns if they are written too.
+    pub(crate) fn rows(&self) -> impl Iterator<Item = &RowName> {
+        std::iter::once(&self.row).chain(&self.static_row)
+    }
+
+    /// Whether the new version keeps columns of an old one. Even an INSERT keeps static columns.
+    pub(crate) fn is_update(&self, table: &SiblingsTable) -> bool {
+        let is_insert = matches!(self.statement, BatchStatement::Insert(_));
+        !self.is_removal && (!is_insert || self.row.key.len() < table.key.len())
     }
 
     /// Returns the same write without RETURNING, which needs the permission SELECT.
     pub(crate) fn without_returning(&self) -> Self {
         let mut plain = self.clone();
-        if let Some(returning) = returning(&mut plain.statement) {
-            returning.clear();
-        }
+        clauses(&mut plain.statement).1.clear();
         plain
     }
 
     /// Returns the statement to send, with `context` added if there is one.
     pub(crate) fn text(&self, context: Option<&Bytes>) -> String {
         let mut statement = self.statement.clone();
-        if let Some(context) = context
-            && let Some(using) = using(&mut statement)
-        {
-            let literal = Literal::Blob(context.clone());
-            using.attributes.push(Attribute::Context(literal.into()));
+        if let Some(context) = context {
+            add_context(&mut statement, context);
         }
         statement.to_string()
     }
@@ -206,30 +220,34 @@ pub(crate) fn table_in_batch(statement: &BatchStatement) -> &Qualified {
     }
 }
 
-/// Whether a batch has a condition. None of its statements may then have a context.
-pub(crate) fn is_conditional(batch: &Batch) -> bool {
-    batch.statements.iter().any(|statement| match statement {
+/// Whether a write has a condition. Neither it nor the rest of its batch may then have a context.
+pub(crate) fn is_conditional(statement: &BatchStatement) -> bool {
+    match statement {
         BatchStatement::Insert(insert) => insert.if_not_exists,
         BatchStatement::Update(update) => update.condition.is_some(),
         BatchStatement::Delete(delete) => delete.condition.is_some(),
-    })
+    }
 }
 
-/// Returns the level of USING CONSISTENCY.
-pub(crate) fn level_of(using: &sql::Using) -> Option<Consistency> {
-    using.attributes.iter().find_map(|attribute| match attribute {
-        Attribute::Consistency(level, _) => Some(*level),
-        _ => None,
-    })
-}
-
-/// Adds a context to a statement in a batch.
-pub(crate) fn add_context(statement: &mut BatchStatement, context: &Bytes) {
-    let using = match statement {
-        BatchStatement::Insert(insert) => &mut insert.using,
-        BatchStatement::Update(update) => &mut update.using,
-        BatchStatement::Delete(delete) => &mut delete.using,
+/// Whether a write can add a version to a row that has a context. A DELETE of rows adds none, and
+/// a key with `uuid()` or `now()` is new.
+pub(crate) fn may_outdate(statement: &BatchStatement, table: &SiblingsTable) -> bool {
+    let is_new_key = |(name, term): (&Name, &Term)| {
+        let is_key = table.key.iter().any(|column| column.name == name.text);
+        is_key && ["uuid()", "now()"].contains(&term.to_string().as_str())
     };
+    match statement {
+        BatchStatement::Insert(insert) if table.statics.is_empty() => {
+            !insert.columns.iter().zip(&insert.values).any(is_new_key)
+        }
+        BatchStatement::Delete(delete) => !delete.targets.is_empty(),
+        _ => true,
+    }
+}
+
+/// Adds a context to a write.
+pub(crate) fn add_context(statement: &mut BatchStatement, context: &Bytes) {
+    let (using, _) = clauses(statement);
     using.attributes.push(Attribute::Context(Literal::Blob(context.clone()).into()));
 }
 
@@ -237,7 +255,10 @@ pub(crate) fn add_context(statement: &mut BatchStatement, context: &Bytes) {
 pub(crate) fn context_marker(statement: &mut Statement) -> Option<&mut Term> {
     let using = match statement {
         Statement::Select(select) => &mut select.using,
-        write => using(write)?,
+        Statement::Insert(insert) => &mut insert.using,
+        Statement::Update(update) => &mut update.using,
+        Statement::Delete(delete) => &mut delete.using,
+        _ => return None,
     };
     using.attributes.iter_mut().find_map(|attribute| match attribute {
         Attribute::Context(term) if term.marker().is_some() => Some(term),
@@ -250,23 +271,12 @@ fn asked() -> impl Iterator<Item = Selection> {
     APPENDED.into_iter().map(|function| Selector::call(function).into())
 }
 
-/// Returns the USING clause of a write.
-fn using(statement: &mut Statement) -> Option<&mut sql::Using> {
+/// Returns the USING and RETURNING clauses of a write.
+pub(super) fn clauses(statement: &mut BatchStatement) -> (&mut sql::Using, &mut Vec<Selection>) {
     match statement {
-        Statement::Insert(insert) => Some(&mut insert.using),
-        Statement::Update(update) => Some(&mut update.using),
-        Statement::Delete(delete) => Some(&mut delete.using),
-        _ => None,
-    }
-}
-
-/// Returns the RETURNING clause of a write.
-fn returning(statement: &mut Statement) -> Option<&mut Vec<Selection>> {
-    match statement {
-        Statement::Insert(insert) => Some(&mut insert.returning),
-        Statement::Update(update) => Some(&mut update.returning),
-        Statement::Delete(delete) => Some(&mut delete.returning),
-        _ => None,
+        BatchStatement::Insert(insert) => (&mut insert.using, &mut insert.returning),
+        BatchStatement::Update(update) => (&mut update.using, &mut update.returning),
+        BatchStatement::Delete(delete) => (&mut delete.using, &mut delete.returning),
     }
 }
 
@@ -293,17 +303,6 @@ fn name_among(relation: &mut Relation) {
     }
 }
 
-/// Whether one result row stands for many rows of the table.
-fn is_aggregate(selector: &Selector) -> bool {
-    selector.has(&|one| match one {
-        Selector::CountRows => true,
-        Selector::Call { function, .. } => {
-            matches!(function.name.text.as_str(), "avg" | "count" | "max" | "min" | "sum")
-        }
-        _ => false,
-    })
-}
-
 /// Whether the selector is or contains `context()`.
 fn names_context(selector: &Selector) -> bool {
     let is_it = |one: &Selector| matches!(one, Selector::Call { function, .. } if function.name.text == "context");
@@ -311,10 +310,10 @@ fn names_context(selector: &Selector) -> bool {
 }
 
 fn key_of_insert(insert: &Insert, table: &SiblingsTable) -> Option<Vec<Bytes>> {
-    if insert.json.is_some() && !insert.if_not_exists {
-        return key_of_json(insert.values.first()?, table);
+    if insert.json.is_some() {
+        return key_of_json(&json_object(insert)?, table);
     }
-    if insert.if_not_exists || insert.columns.len() != insert.values.len() {
+    if insert.columns.len() != insert.values.len() {
         return None;
     }
     let value = |column: &KeyColumn| {
@@ -327,15 +326,28 @@ fn key_of_insert(insert: &Insert, table: &SiblingsTable) -> Option<Vec<Bytes>> {
     key.iter().map(value).collect()
 }
 
-/// Returns the key in the text of INSERT JSON.
-fn key_of_json(term: &Term, table: &SiblingsTable) -> Option<Vec<Bytes>> {
-    let TermKind::Literal(Literal::Text(text)) = &term.kind else { return None };
+/// Returns the object of INSERT JSON, by column name.
+fn json_object(insert: &Insert) -> Option<Map<String, Json>> {
+    let TermKind::Literal(Literal::Text(text)) = &insert.values.first()?.kind else { return None };
     let object: Map<String, Json> = serde_json::from_str(text).ok()?;
-    let member = |column: &KeyColumn| {
-        let quoted = format!("\"{}\"", column.name);
-        let is_it = |name: &str| name == quoted || name.to_lowercase() == column.name;
-        object.iter().rfind(|(name, json)| is_it(name) && !json.is_null()).map(|(_, json)| json)
+    let column = |name: &str| {
+        let unquoted = name.strip_prefix('"').and_then(|it| it.strip_suffix('"'));
+        unquoted.map_or_else(|| name.to_lowercase(), str::to_owned)
     };
+    Some(object.into_iter().map(|(name, json)| (column(&name), json)).collect())
+}
+
+/// Whether the write is an INSERT JSON that sets or clears a static column.
+fn has_static_json(statement: &BatchStatement, table: &SiblingsTable) -> bool {
+    let BatchStatement::Insert(insert @ Insert { json: Some(missing), .. }) = statement else {
+        return false;
+    };
+    let is_named = |name: &String| json_object(insert).is_some_and(|it| it.contains_key(name));
+    table.statics.iter().any(|name| *missing == Missing::Null || is_named(name))
+}
+
+fn key_of_json(object: &Map<String, Json>, table: &SiblingsTable) -> Option<Vec<Bytes>> {
+    let member = |column: &KeyColumn| object.get(&column.name).filter(|json| !json.is_null());
     let value = |column: &KeyColumn| {
         let value = match member(column)? {
             Json::Number(number) => Value::parse(&column.kind, &number.to_string()).ok()?,

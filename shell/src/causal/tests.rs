@@ -10,13 +10,14 @@ use super::rewrite::KeyPlace;
 use super::*;
 use crate::common::print::Sibling;
 
-/// `k.t (k int, c text, v int, PRIMARY KEY (k, c))`.
+/// `k.t (k int, c text, v int, s int STATIC, PRIMARY KEY (k, c))`.
 fn table() -> SiblingsTable {
     let column = |name: &str, kind| KeyColumn { name: name.to_owned(), kind };
     SiblingsTable {
         name: TableName { keyspace: "k".to_owned(), table: "t".to_owned() },
         key: vec![column("k", CqlType::Int), column("c", CqlType::Text)],
         partition: 1,
+        statics: ["s".to_owned()].into(),
     }
 }
 
@@ -26,7 +27,9 @@ fn reading(text: &str) -> Option<RewrittenSelect> {
 }
 
 fn writing(text: &str) -> Option<RewrittenWrite> {
-    RewrittenWrite::of(&sql::parse(text).unwrap(), &table())
+    let batch = sql::parse(&format!("BEGIN BATCH {text}; APPLY BATCH"));
+    let Ok(Statement::Batch(batch)) = batch else { panic!("{text}") };
+    RewrittenWrite::of(&batch.statements[0], &table())
 }
 
 fn row_name(k: i32, c: &str) -> RowName {
@@ -270,12 +273,9 @@ fn a_write_that_names_no_single_row_by_constants_is_left_alone() {
         "DELETE FROM t WHERE k = 1 AND c IN ('a')",
         "DELETE FROM t WHERE k = 1 AND c = 'a' AND c = 'b'",
         "UPDATE t SET v = 1 WHERE k = 1 AND c = ?",
-        "UPDATE t SET v = 1 WHERE k = 1 AND c = 'a' IF EXISTS",
         "INSERT INTO t (k, c) VALUES (1)",
         "INSERT INTO t (k, c) VALUES ('x', 'a')",
         "INSERT INTO t (k, c) VALUES (1, null)",
-        "INSERT INTO t (k, c) VALUES (1, 'a') IF NOT EXISTS",
-        "DROP TABLE t",
     ] {
         assert_eq!(writing(text), None, "{text}");
     }
@@ -348,7 +348,7 @@ fn a_statement_of_a_batch_takes_the_context_of_its_row() {
     let mut rows = Vec::new();
     for statement in &mut batch.statements {
         assert_eq!(table_in_batch(statement).name.text, "t");
-        if let Some(writing) = RewrittenWrite::in_batch(statement, &table())
+        if let Some(writing) = RewrittenWrite::of(statement, &table())
             && writing.takes_context
         {
             add_context(statement, &Bytes::from_static(&[0xab]));

@@ -60,6 +60,11 @@ pub(crate) fn is_copy(text: &str) -> bool {
 }
 
 impl CopyCommand {
+    /// Returns the table of a COPY FROM.
+    pub(crate) fn imported(&self) -> Option<&Qualified> {
+        (self.way == Direction::From).then_some(&self.table)
+    }
+
     /// Parses a COPY command. Returns `None` if the text does not start with COPY.
     pub(crate) fn parse(text: &str) -> Option<Result<Self, FormError>> {
         is_copy(text).then(|| tokens(text).and_then(|tokens| Reader::new(tokens).copy()))

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use driver::{Answer, Coordinator, ExecuteError, Request, Row, ServerErrorKind};
-use sql::{Literal, Qualified, Statement};
+use sql::{BatchStatement, DropTable, Literal, Qualified, Statement};
 use types::Value;
 
 use super::paging::Reader;
 use super::{Shell, ShellError};
 use crate::causal::{
-    Read, RewrittenSelect, RewrittenWrite, as_batch, context_marker, is_conditional,
+    Read, RewrittenSelect, RewrittenWrite, context_marker, has_in, is_conditional,
 };
 use crate::command::CausalMode;
 use crate::common::clock::{HumanDuration, now};
@@ -45,12 +45,17 @@ pub(super) struct Done {
     conflicts: usize,
     /// The trace ids, if the statement was traced.
     traces: Vec<String>,
+    /// Whether the condition of a write was false.
+    pub(super) is_unapplied: bool,
 }
 
 impl Done {
     /// Handles a response's metadata: its coordinator, warnings and trace id.
     pub(super) fn take(&mut self, answer: &Answer, home: &mut Option<Coordinator>) {
         report_metadata(answer, home);
+        let is_conditional = answer.columns.first().is_some_and(|it| it.name == "[applied]");
+        let applied = answer.rows.first().filter(|_| is_conditional).map(|row| row.value(0));
+        self.is_unapplied = matches!(applied, Some(Ok(Some(Value::Boolean(false)))));
         if let Some(trace) = answer.trace.filter(|_| self.traces.len() < TRACES_MAX) {
             self.traces.push(trace.to_string());
         }
@@ -87,21 +92,29 @@ impl Shell {
     }
 
     async fn dispatch(&mut self, text: &str, showing: Showing) -> Result<Done, ShellError> {
-        // If the statement does not parse, send it anyway: the server gives a better error.
-        let Ok(mut statement) = sql::parse(text) else { return self.send(text.into()).await };
+        let Ok(mut statement) = sql::parse(text) else {
+            return match sql::parse_bulk(text) {
+                Some(bulk) => self.bulk(text, bulk).await.map(|()| Done::default()),
+                // Send it anyway: the server gives a better error.
+                None => self.send(text.into()).await,
+            };
+        };
         let bound = self.bind_context(&mut statement)?.then(|| statement.to_string());
         let text = bound.as_deref().unwrap_or(text);
         let is_causal = self.causal() != CausalMode::Off || showing == Showing::Versions;
-        if let (Statement::Batch(batch), true) = (&statement, is_causal)
-            && !is_conditional(batch)
-        {
-            return self.batch(batch.clone(), text).await;
-        }
         let table = match table_of(&statement) {
             Some(table) if is_causal => self.catalog.siblings_table(&self.session, table).await?,
             _ => None,
         };
+        let may_split = match &statement {
+            Statement::Batch(batch) => is_causal && batch.statements.iter().any(has_in),
+            other => table.is_some() && write_of(other).is_some_and(|it| has_in(&it)),
+        };
+        if may_split {
+            self.fix_calls(&mut statement).await?;
+        }
         match (&statement, table) {
+            (Statement::Batch(batch), _) if is_causal => self.batch(batch.clone(), text).await,
             (Statement::Select(select), Some(table)) => match RewrittenSelect::of(select, &table) {
                 Some(reading) => self.read(text, &reading, showing).await,
                 None => self.send(Request::from(text).idempotent()).await,
@@ -111,12 +124,13 @@ impl Shell {
                 self.send_with(Request::from(text).idempotent(), Some(names)).await
             }
             (Statement::Select(_), None) => self.send(Request::from(text).idempotent()).await,
-            (_, Some(table)) => match RewrittenWrite::of(&statement, &table) {
-                Some(writing) => self.write(&writing, &table).await,
-                None if let Some(batch) = as_batch(&statement) => self.batch(batch, text).await,
-                None => self.send(text.into()).await,
-            },
-            (_, None) => {
+            (_, Some(table)) if let Some(write) = write_of(&statement) => {
+                match RewrittenWrite::of(&write, &table).filter(|_| !is_conditional(&write)) {
+                    Some(writing) => self.write(&writing, &table).await,
+                    None => self.write_rows(write, &table, text).await,
+                }
+            }
+            _ => {
                 let sent = self.send(text.into()).await;
                 self.follow(&statement, sent.is_ok());
                 sent
@@ -140,13 +154,19 @@ impl Shell {
         if !is_data {
             self.catalog.clear();
         }
-        let ends_rows = matches!(
-            statement,
-            Statement::DropKeyspace(_) | Statement::DropTable(_) | Statement::Truncate(_)
-        );
-        if is_done && ends_rows {
-            self.contexts.clear();
-        }
+        let (keyspace, table) = match statement {
+            Statement::DropKeyspace(drop) if is_done => (Some(&drop.keyspace), None),
+            Statement::DropTable(DropTable { table, .. }) | Statement::Truncate(table)
+                if is_done =>
+            {
+                (table.keyspace.as_ref(), Some(&table.name.text))
+            }
+            _ => return,
+        };
+        let keyspace = keyspace.map(|it| it.text.clone()).or_else(|| self.session.keyspace());
+        self.contexts.forget_tables(|it| {
+            keyspace.as_ref() == Some(&it.keyspace) && table.is_none_or(|name| *name == it.table)
+        });
     }
 
     /// Sends a statement unchanged and prints the result.
@@ -338,6 +358,15 @@ fn table_of(statement: &Statement) -> Option<&Qualified> {
         Statement::Insert(insert) => Some(&insert.table),
         Statement::Update(update) => Some(&update.table),
         Statement::Delete(delete) => Some(&delete.table),
+        _ => None,
+    }
+}
+
+fn write_of(statement: &Statement) -> Option<BatchStatement> {
+    match statement {
+        Statement::Insert(insert) => Some(BatchStatement::Insert(insert.clone())),
+        Statement::Update(update) => Some(BatchStatement::Update(update.clone())),
+        Statement::Delete(delete) => Some(BatchStatement::Delete(delete.clone())),
         _ => None,
     }
 }

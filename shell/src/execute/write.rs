@@ -1,38 +1,41 @@
 //! Sends writes to siblings tables with their contexts. CAUSAL AUTO first reads a missing context.
 
-use std::slice;
+use std::collections::BTreeSet;
 
 use driver::{Answer, ExecuteError, Request, Row, ServerErrorKind};
-use sql::{Batch, Name, Statement};
+use sql::Name;
 use types::Consistency;
 
 use super::statement::{Done, is_invalid, note_context, report_metadata};
 use super::{Shell, ShellError};
-use crate::catalog::static_columns;
 use crate::causal::{
-    Recall, RewrittenWrite, RowName, Seen, SiblingsTable, add_context, by_row, level_of,
-    table_in_batch,
+    Contexts, Recall, RewrittenSelect, RewrittenWrite, RowName, Seen, SiblingsTable,
 };
 use crate::command::CausalMode;
 use crate::common::print::{Printer, harmless_lines};
 use crate::common::screen::{note, warn};
 
 /// What the reads before one statement have found.
-#[derive(Default)]
-struct FirstReads {
+pub(super) struct FirstReads {
     /// The consistency level that the statement names.
     level: Option<Consistency>,
     has_siblings: bool,
     /// Why a read failed. No further row is read, but a sloppy quorum may take the write.
     failure: Option<String>,
+    /// The rows that earlier statements of the batch delete.
+    removed: BTreeSet<RowName>,
 }
 
 impl FirstReads {
-    fn permit_write(&self) -> Result<(), ShellError> {
+    pub(super) fn new(level: Option<Consistency>) -> Self {
+        Self { level, has_siblings: false, failure: None, removed: BTreeSet::new() }
+    }
+
+    pub(super) fn permit_write(&self) -> Result<(), ShellError> {
         if self.has_siblings { Err(ShellError::UnseenSiblings) } else { Ok(()) }
     }
 
-    fn warn_after_write(&self) {
+    pub(super) fn warn_after_write(&self) {
         if let Some(why) = &self.failure {
             warn(&format!(
                 "the write may have left a sibling, because the row could not be read first: {why}"
@@ -48,14 +51,13 @@ impl Shell {
         writing: &RewrittenWrite,
         table: &SiblingsTable,
     ) -> Result<Done, ShellError> {
-        let mut reads = FirstReads { level: writing.level, ..FirstReads::default() };
-        self.read_first(writing, table, &mut reads).await?;
+        let mut reads = FirstReads::new(writing.level);
+        let used = self.context_for(writing, table, &mut reads).await?;
         reads.permit_write()?;
-        let used = self.recalled(writing);
         let answer = match self.send_write(writing, used.as_ref()).await {
             Ok(answer) => answer,
             Err(error) => {
-                self.refused(&error, slice::from_ref(&writing.row));
+                self.refused(&error, writing.rows());
                 return Err(error.into());
             }
         };
@@ -65,7 +67,7 @@ impl Shell {
         if writing.is_shown {
             let mut printer = Printer::new(self.format, self.look());
             let shown = RewrittenWrite::shown(&answer);
-            let page = self.cut(&answer, shown, RewrittenWrite::APPENDED).await;
+            let page = self.cut(&answer, shown, writing.appended).await;
             note_context(&page, &mut self.shown_context);
             self.output.data(&printer.page(&page))?;
             done = done.with(&printer);
@@ -100,72 +102,67 @@ impl Shell {
         let plain = writing.without_returning().text(context);
         let answer = self.session.execute(self.with_settings(plain.into())).await?;
         self.catalog.write_only.insert(table.clone());
-        self.contexts.forget(&writing.row);
+        writing.rows().for_each(|row| self.contexts.forget(row));
         Ok(answer)
-    }
-
-    /// Sends a batch, adding the stored context of each row. Without any, it sends `typed`.
-    ///
-    /// A batch does not return the rows' new state, so their contexts are discarded unless the
-    /// batch was rejected.
-    pub(super) async fn batch(
-        &mut self,
-        mut batch: Batch,
-        typed: &str,
-    ) -> Result<Done, ShellError> {
-        let mut reads = FirstReads { level: level_of(&batch.using), ..FirstReads::default() };
-        let mut rows = Vec::new();
-        let mut has_contexts = false;
-        for statement in std::mem::take(&mut batch.statements) {
-            let table = table_in_batch(&statement);
-            let Some(table) = self.catalog.siblings_table(&self.session, table).await? else {
-                batch.statements.push(statement);
-                continue;
-            };
-            let split = by_row(&statement, &table, &static_columns(&self.session, &table.name));
-            for mut statement in split.unwrap_or_else(|| vec![statement]) {
-                if let Some(writing) = RewrittenWrite::in_batch(&statement, &table) {
-                    self.read_first(&writing, &table, &mut reads).await?;
-                    if let Some(seen) = self.recalled(&writing) {
-                        add_context(&mut statement, &seen.context);
-                        has_contexts = true;
-                    }
-                    rows.push(writing.row);
-                }
-                batch.statements.push(statement);
-            }
-        }
-        reads.permit_write()?;
-        let text = if has_contexts { Statement::Batch(batch).to_string() } else { typed.into() };
-        let sent = self.send(text.into()).await.inspect(|_| reads.warn_after_write());
-        match &sent {
-            Err(ShellError::Execute(error)) if !error.may_have_applied() => {
-                self.refused(error, &rows);
-            }
-            _ => self.contexts.forget_all(&rows),
-        }
-        sent
     }
 
     /// Handles a rejected write of these rows. Their contexts are kept, so that a corrected write
     /// still replaces the versions that were seen. They are discarded only if a context caused the
     /// error.
-    fn refused(&mut self, error: &ExecuteError, rows: &[RowName]) {
+    pub(super) fn refused<'a>(
+        &mut self,
+        error: &ExecuteError,
+        rows: impl Iterator<Item = &'a RowName>,
+    ) {
         if is_of_context(error) {
-            self.contexts.forget_all(rows);
+            rows.for_each(|row| self.contexts.forget(row));
         }
         if is_invalid(error) {
             self.catalog.clear();
         }
     }
 
-    /// Returns the stored context to send with a write, if any.
-    fn recalled(&mut self, writing: &RewrittenWrite) -> Option<Seen> {
+    /// Returns the context to send with a write, if any. CAUSAL AUTO first reads what it updates.
+    pub(super) async fn context_for(
+        &mut self,
+        writing: &RewrittenWrite,
+        table: &SiblingsTable,
+        reads: &mut FirstReads,
+    ) -> Result<Option<Seen>, ShellError> {
         if !writing.takes_context {
-            return None;
+            return Ok(None);
         }
-        match self.contexts.recall(&writing.row) {
-            Recall::Known(seen) => Some(seen),
+        if self.causal() == CausalMode::Auto {
+            for row in writing.rows().skip(usize::from(!writing.is_update(table))) {
+                self.read_first(row, table, reads).await?;
+            }
+        }
+        reads.removed.extend(writing.is_removal.then(|| writing.row.clone()));
+        let mut seen = self.recalled(&writing.row, writing.is_removal);
+        let statics = writing.static_row.as_ref().and_then(|row| self.recalled(row, false));
+        let Some(statics) = statics else { return Ok(seen) };
+        // The server accepts the static context only beside one of the row. A row that does not
+        // exist has a context too, which replaces no version that the user has not seen.
+        if seen.is_none()
+            && let Some((reading, answer)) = self.read_row(&writing.row, table, reads).await?
+        {
+            let mut unshown = Contexts::new(2);
+            let versions = reading.observe_row(&answer, &writing.row, &mut unshown);
+            if let Recall::Known(found) = unshown.recall(&writing.row)
+                && (versions.is_empty() || reads.removed.contains(&writing.row))
+            {
+                seen = Some(found);
+            }
+        }
+        Ok(seen.map(|seen| seen.paired(&statics)))
+    }
+
+    /// Returns the stored context of a row, if any.
+    fn recalled(&mut self, row: &RowName, is_removal: bool) -> Option<Seen> {
+        match self.contexts.recall(row) {
+            // Without a context, the server reads the row and deletes what it finds.
+            Recall::Doubtful(_) if is_removal => None,
+            Recall::Known(seen) | Recall::Doubtful(seen) => Some(seen),
             Recall::Unknown => None,
             Recall::Forgotten => {
                 note(&format!(
@@ -178,21 +175,15 @@ impl Shell {
         }
     }
 
-    /// With CAUSAL AUTO, reads and shows the row of an update, unless its context is known.
-    async fn read_first(
+    /// Reads the versions of a row. A refusal is noted in `reads`, and is not an error.
+    async fn read_row(
         &mut self,
-        writing: &RewrittenWrite,
+        row: &RowName,
         table: &SiblingsTable,
         reads: &mut FirstReads,
-    ) -> Result<(), ShellError> {
-        if self.causal() != CausalMode::Auto
-            || reads.failure.is_some()
-            || matches!(self.contexts.recall(&writing.row), Recall::Known(_))
-        {
-            return Ok(());
-        }
-        let statics = static_columns(&self.session, &table.name);
-        let Some(reading) = writing.select(table, &statics) else { return Ok(()) };
+    ) -> Result<Option<(RewrittenSelect, Answer)>, ShellError> {
+        let reading = RewrittenSelect::of_row(row, table).filter(|_| reads.failure.is_none());
+        let Some(reading) = reading else { return Ok(None) };
         let level = reads.level.unwrap_or_else(|| self.session.consistency());
         let level = if level == Consistency::Any { Consistency::One } else { level };
         let request = Request::from(reading.text.as_str()).idempotent().at(level);
@@ -200,12 +191,28 @@ impl Shell {
             Ok(answer) => answer,
             Err(ExecuteError::Server(error)) => {
                 reads.failure = Some(error.message);
-                return Ok(());
+                return Ok(None);
             }
             Err(error) => return Err(error.into()),
         };
         report_metadata(&answer, &mut self.home);
-        let versions = reading.observe_row(&answer, &writing.row, &mut self.contexts);
+        Ok(Some((reading, answer)))
+    }
+
+    /// Reads and shows a row, unless its context is known.
+    async fn read_first(
+        &mut self,
+        row: &RowName,
+        table: &SiblingsTable,
+        reads: &mut FirstReads,
+    ) -> Result<(), ShellError> {
+        if matches!(self.contexts.recall(row), Recall::Known(_)) {
+            return Ok(());
+        }
+        let Some((reading, answer)) = self.read_row(row, table, reads).await? else {
+            return Ok(());
+        };
+        let versions = reading.observe_row(&answer, row, &mut self.contexts);
         if let [only] = &versions[..] {
             self.output.screen.say(&old_row(&answer.rows[only.place], reading.appended))?;
         } else if !versions.is_empty() {

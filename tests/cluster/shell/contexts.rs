@@ -1,20 +1,22 @@
 //! One person's writes and imports leave no siblings, or say that they do.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 
 use anyhow::{Result, ensure};
 use harness::commands::{run_on, succeed_on};
 use harness::prompt::{ask, person};
-use harness::{Cluster, place};
+use harness::{Cluster, TestRng, place};
 
 const TABLE: &str =
     "CREATE TABLE app.t (k int, c int, v text, w text, s int STATIC, PRIMARY KEY (k, c))";
+const OTHER: &str = "CREATE TABLE app.other (k int PRIMARY KEY, l list<text>, m map<uuid, time>)";
 const FILL: &str = "DELETE FROM t WHERE k = 1; UPDATE t SET s = 1 WHERE k = 1; \
     UPDATE t SET v = 'a', w = 'w' WHERE k = 1 AND c IN (1, 2)";
 
 #[test]
 fn writes_and_imports_replace_the_old_rows() -> Result<()> {
-    let cluster = Cluster::builder("shell-contexts").start_app(&[TABLE])?;
+    let cluster = Cluster::builder("shell-contexts").start_app(&[TABLE, OTHER])?;
     let node = cluster.addresses()[0];
     let options = ["shell", "-k", "app", "--consistency", "ALL", "--format", "csv", "-e"];
     let shell = |text: &str| succeed_on(node, &[&options[..], &[text]].concat());
@@ -30,6 +32,8 @@ fn writes_and_imports_replace_the_old_rows() -> Result<()> {
     let auto = "CAUSAL AUTO";
     let read = "SELECT * FROM t";
     let update = "UPDATE t SET v = 'b' WHERE k = 1 AND";
+    let delete = "DELETE FROM t WHERE k = 1 AND c = 1";
+    let insert = "INSERT INTO t (k, c, v, s) VALUES (1, 1, 'b', 2)";
     for (first, write, wanted) in [
         (auto, &*format!("{update} c = 1"), "b,w a,w 1,1"),
         (auto, &format!("{update} c IN (2, 3)"), "a,w b,w b, 1,1"),
@@ -39,6 +43,9 @@ fn writes_and_imports_replace_the_old_rows() -> Result<()> {
         (read, &format!("BEGIN BATCH {update} c IN (1, 2); APPLY BATCH"), "b,w b,w 1,1"),
         (read, r#"INSERT INTO t JSON '{"K": 1, "c": "2", "v": "b"}' DEFAULT UNSET"#, "a,w b,w 1,1"),
         (read, "INSERT INTO t (k, c, v) VALUES (1, 1, 'b'), (1, 2, 'c')", "b, c, 1,1"),
+        (auto, &format!("BEGIN BATCH {delete}; {insert}; APPLY BATCH"), "b, a,w 1,2"),
+        (read, &format!("TRUNCATE other; {update} c = 1"), "b,w a,w 1,1"),
+        (read, &format!("{copy} WITH REPLACE = true; {delete}; {update} c = 2"), "b,w c,x 1,2"),
         ("", &format!("{copy} WITH REPLACE = true"), "b,x a,w c,x 1,2"),
         ("", &format!("{copy} WITH REPLACE = true AND SKIPCOLS = 'w'"), "b,w a,w c, 1,2"),
     ] {
@@ -89,4 +96,226 @@ fn writes_and_imports_replace_the_old_rows() -> Result<()> {
     shell(&format!("{auto}; UPDATE t SET v = 'd', l = l + [7] WHERE k = 1 AND c IN (1, 2)"))?;
     assert_eq!(shell("SELECT DISTINCT k, l FROM t")?.stdout, "k,l\n1,[7]\n");
     cluster.finish()
+}
+
+#[test]
+fn an_update_with_in_writes_each_partition_or_says_why_not() -> Result<()> {
+    let cluster = Cluster::builder("shell-update-in").start_app(&[TABLE, OTHER])?;
+    let options = ["shell", "-k", "app", "--format", "csv", "-e"];
+    let shell = |text: &str| run_on(cluster.addresses()[0], &[&options[..], &[text]].concat());
+    let update =
+        |set| shell(&format!("SELECT * FROM other; UPDATE other SET {set} WHERE k IN (1, 2, 3)"));
+    shell("INSERT INTO other (k, l) VALUES (1, ['a']), (2, null), (3, ['a'])")?;
+    update("m = {uuid(): system.currentTime(), now(): currentTime()}")?;
+    let stored = shell("SELECT m FROM other")?.stdout;
+    let values: Vec<_> = stored.lines().skip(1).collect();
+    ensure!(values == [values[0]; 3] && values[0].contains(','), "{stored}");
+
+    let failed = update("l[0] = 'b'")?;
+    ensure!(!failed.status.success() && failed.stderr.contains("2 of 3 partitions are written"));
+    shell("INSERT INTO other (k, l) VALUES (2, ['c'])")?;
+    let said = update("m = null")?;
+    ensure!(said.status.success() && said.stderr.contains("in 1 of 3 partitions"), "{said:?}");
+
+    // The first batch exceeds the node's limit, and the second is not even built.
+    let keys = (0..150).map(|c| c.to_string()).collect::<Vec<_>>().join(", ");
+    for (k, bytes, why) in [(1, 30_000, "Batch too large"), (2, 60_000, "too long")] {
+        let update = |v: &str| format!("UPDATE t SET v = '{v}' WHERE k = {k} AND c IN ({keys})");
+        let read = format!("SELECT c FROM t WHERE k = {k}");
+        let said = shell(&format!("{}; {read}; {}", update(""), update(&"x".repeat(bytes))))?;
+        ensure!(said.status.success() && said.stderr.contains(why), "{}", said.stderr);
+        assert_eq!(shell(&read)?.stdout.lines().count(), 1 + 2 * 150);
+    }
+    cluster.finish()
+}
+
+#[test]
+fn random_sessions_of_one_person_leave_no_siblings() -> Result<()> {
+    let cluster = Cluster::builder("shell-sessions").start_app(&[TABLE])?;
+    let options = ["shell", "-k", "app", "--format", "csv", "-e"];
+    let shell = |text: &str| run_on(cluster.addresses()[0], &[&options[..], &[text]].concat());
+    let mut random = TestRng::new("the sessions");
+    for session in 0..30 {
+        let keys = [2 * session, 2 * session + 1];
+        let mut model = Model { is_auto: session % 3 > 0, ..Model::default() };
+        let mut lines = vec![format!("CAUSAL {}", if model.is_auto { "AUTO" } else { "ON" })];
+        while lines.len() < 30 {
+            let mut next = model.clone();
+            let line = next.statement(&mut random, keys, lines.len());
+            if !next.is_blind {
+                lines.push(line);
+                model = next;
+            }
+        }
+        let script = lines.join(";\n");
+        let said = shell(&script)?;
+        let complains =
+            ["warning", "sibling", "not read"].iter().any(|it| said.stderr.contains(it));
+        ensure!(said.status.success() && !complains, "{script}\n{}", said.stderr);
+        let from = format!("FROM t WHERE k IN ({}, {})", keys[0], keys[1]);
+        let stored = shell(&format!("SELECT k, c, v, w {from}; SELECT DISTINCT k, s {from}"))?;
+        let stored = stored.stdout.lines().map(|it| it.trim_end_matches(','));
+        let mut stored: Vec<_> =
+            stored.filter(|it| it.contains(',') && !it.starts_with('k')).collect();
+        stored.sort_unstable();
+        assert_eq!(stored, model.lines(), "{script}");
+    }
+    cluster.finish()
+}
+
+/// The values of `k` and `c`. The static column is the row without `c`.
+type Key = (usize, Option<usize>);
+
+/// The table `t` without siblings, and what the manual says that the shell has seen of it.
+#[derive(Clone, Default)]
+struct Model {
+    is_auto: bool,
+    /// The values of `v` and `w`, or of `s`.
+    rows: BTreeMap<Key, (usize, Option<usize>)>,
+    seen: BTreeSet<Key>,
+    /// The rows of the current statement.
+    written: Vec<Key>,
+    /// Whether the statement writes over an unseen row, and so may leave a sibling.
+    is_blind: bool,
+}
+
+impl Model {
+    /// Applies a random statement that writes the value `n`, and returns its text.
+    fn statement(&mut self, random: &mut TestRng, keys: [usize; 2], n: usize) -> String {
+        let k = *random.of_these(&keys);
+        let c = random.below(2);
+        let before = self.clone();
+        let text = match random.below(14) {
+            0 => {
+                self.seen.extend(self.rows.keys().filter(|key| key.0 == k));
+                format!("SELECT * FROM t WHERE k = {k}")
+            }
+            1 => {
+                let (from, range) = *random.of_these(&[(None, ""), (Some(1), " AND c > 0")]);
+                self.rows.retain(|key, _| key.0 != k || key.1 < from);
+                format!("DELETE FROM t WHERE k = {k}{range}")
+            }
+            2 => {
+                for (k, c) in keys.into_iter().flat_map(|k| [(k, None), (k, Some(c)), (k, Some(2))])
+                {
+                    self.update((k, c), n);
+                }
+                let [k, other] = keys;
+                format!(
+                    "UPDATE t SET v = '{n}', s = {n} WHERE k IN ({k}, {other}) AND c IN ({c}, 2)"
+                )
+            }
+            3 => {
+                let rows = [c, 2].map(|c| self.insert(k, c, n, true));
+                format!("INSERT INTO t (k, c, v, w, s) VALUES ({})", rows.join("), ("))
+            }
+            4 | 5 => {
+                let writes = [n, n + 100].map(|n| self.write(random, k, n));
+                format!("BEGIN BATCH {}; APPLY BATCH", writes.join("; "))
+            }
+            kind @ 6..=9 => {
+                let write = self.write(random, k, n);
+                self.is_blind = false;
+                let is_insert = write.starts_with("INSERT");
+                let is_true =
+                    if is_insert { !before.rows.contains_key(&self.written[0]) } else { c == 0 };
+                let condition = if is_true { "s != -1" } else { "s = -1" };
+                let text =
+                    format!("{write} IF {}", if is_insert { "NOT EXISTS" } else { condition });
+                let text = match kind {
+                    6 => format!(
+                        "BEGIN BATCH {text}; {}; APPLY BATCH",
+                        self.write(random, k, n + 100)
+                    ),
+                    7 => text.replace("AND c = ", "AND c = 0 + "),
+                    _ => text,
+                };
+                if !is_true {
+                    *self = before;
+                }
+                text
+            }
+            _ => {
+                let text = self.write(random, k, n);
+                self.seen.extend(self.written.drain(..));
+                text
+            }
+        };
+        for key in self.written.drain(..) {
+            self.seen.remove(&key);
+        }
+        text
+    }
+
+    /// Like [`Self::statement`], for a write of one row.
+    fn write(&mut self, random: &mut TestRng, k: usize, n: usize) -> String {
+        let c = random.below(3);
+        let key = (k, Some(c));
+        let row = format!("WHERE k = {k} AND c = {c}");
+        match random.below(8) {
+            0 => format!("INSERT INTO t (k, c, v, w) VALUES ({})", self.insert(k, c, n, false)),
+            1 => format!("INSERT INTO t (k, c, v, w, s) VALUES ({})", self.insert(k, c, n, true)),
+            2 => {
+                self.insert(k, c, n, true);
+                format!(
+                    r#"INSERT INTO t JSON '{{"k":{k}, "c":{c}, "v":"{n}", "w":"{n}", "s":{n}}}'"#
+                )
+            }
+            3 => {
+                self.update(key, n);
+                format!("UPDATE t USING TTL 9999 SET v = '{n}' {row}")
+            }
+            4 => {
+                self.update(key, n);
+                self.update((k, None), n);
+                format!("UPDATE t SET v = '{n}', s = {n} {row}")
+            }
+            5 => {
+                self.update((k, None), n);
+                format!("UPDATE t SET s = {n} WHERE k = {k}")
+            }
+            6 => {
+                self.touch(key, self.is_auto);
+                self.rows.entry(key).and_modify(|row| row.1 = None);
+                format!("DELETE w FROM t {row}")
+            }
+            _ => {
+                self.touch(key, true);
+                self.rows.remove(&key);
+                format!("DELETE FROM t {row}")
+            }
+        }
+    }
+
+    /// Returns the list of values.
+    fn insert(&mut self, k: usize, c: usize, n: usize, has_static: bool) -> String {
+        self.touch((k, Some(c)), false);
+        self.rows.insert((k, Some(c)), (n, Some(n)));
+        if !has_static {
+            return format!("{k}, {c}, '{n}', '{n}'");
+        }
+        self.update((k, None), n);
+        format!("{k}, {c}, '{n}', '{n}', {n}")
+    }
+
+    fn update(&mut self, key: Key, n: usize) {
+        self.touch(key, self.is_auto);
+        self.rows.entry(key).or_default().0 = n;
+    }
+
+    fn touch(&mut self, key: Key, reads_first: bool) {
+        self.is_blind |= !reads_first && self.rows.contains_key(&key) && !self.seen.contains(&key);
+        self.written.push(key);
+    }
+
+    /// Returns the rows as sorted CSV, without nulls.
+    fn lines(&self) -> Vec<String> {
+        let line = |(&(k, c), &(v, w)): (&Key, &(usize, Option<usize>))| {
+            let values = [Some(k), c, Some(v), w].into_iter().flatten();
+            values.map(|it| it.to_string()).collect::<Vec<_>>().join(",")
+        };
+        let mut lines: Vec<_> = self.rows.iter().map(line).collect();
+        lines.sort();
+        lines
+    }
 }
