@@ -50,6 +50,12 @@ impl Field {
         !self.is_quoted && !self.has_escape && self.bytes == marker.as_bytes()
     }
 
+    /// Whether the field still has an escape of an SQL dump, such as `\n`.
+    pub(super) fn has_sql_escape(&self) -> bool {
+        let is_escape = |pair: &[u8]| matches!(pair, [b'\\', b'n' | b'r' | b't' | b'\\']);
+        !self.has_escape && self.bytes.windows(2).any(is_escape)
+    }
+
     fn mark(&mut self, form: FieldForm) {
         self.form = self.form.max(form);
     }
