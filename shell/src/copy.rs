@@ -13,7 +13,10 @@
 //!   COPY reports it. An import into a table with counters cannot be resumed, and says so.
 //! - An export of a siblings table has every version. Importing it into an empty table recreates
 //!   the conflicts.
+//!
+//! [`bulk`] uses the same reader and writer for statements such as `INSERT … SELECT`.
 
+mod bulk;
 mod columns;
 mod counters;
 mod csv;
@@ -45,6 +48,7 @@ mod pitfalls;
 mod record;
 mod records;
 mod repeats;
+mod scan;
 mod spelling;
 mod state;
 mod statics;
@@ -55,7 +59,9 @@ mod writer;
 use std::fmt::Write as _;
 
 use driver::{ConflictMode, Session};
+use sql::Qualified;
 
+pub(crate) use bulk::{BulkError, BulkRunner};
 pub(crate) use error::CopyError;
 pub(crate) use form::{CopyCommand, FormError, is_copy};
 pub(crate) use jsonl::json_value;
@@ -112,11 +118,8 @@ impl Copier<'_> {
         if copy.way == Direction::From && copy.file.is_none() && self.input_is_taken {
             return Err(CopyError::InputTaken);
         }
-        let named = copy.table.keyspace.as_ref().map(|name| name.text.clone());
-        let keyspace = named.or_else(|| self.session.keyspace()).ok_or(CopyError::NoKeyspace)?;
-        let name = (keyspace, copy.table.name.text.clone());
         let retries = Retries::new(copy.options.attempts_max);
-        let table = Table::describe(self.session, name, retries).await?;
+        let table = describe(self.session, &copy.table, retries).await?;
         // The versions of a row can have different keys in a view.
         let compares_versions = copy.options.siblings || copy.options.versions == Versions::Newest;
         if table.is_view && (copy.way == Direction::From || compares_versions) {
@@ -153,6 +156,17 @@ impl Copier<'_> {
             outcome => outcome,
         }
     }
+}
+
+/// Describes a table that a statement names, with or without its keyspace.
+async fn describe(
+    session: &Session,
+    table: &Qualified,
+    retries: Retries,
+) -> Result<Table, CopyError> {
+    let named = table.keyspace.as_ref().map(|name| name.text.clone());
+    let keyspace = named.or_else(|| session.keyspace()).ok_or(CopyError::NoKeyspace)?;
+    Ok(Table::describe(session, (keyspace, table.name.text.clone()), retries).await?)
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 //! [`statement`] executes CQL statements. [`show`], [`describe`] and [`trace`] implement the
 //! commands that query the server.
 
+mod batch;
 mod conflicts;
 mod connect;
 mod describe;
@@ -28,9 +29,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use driver::{Coordinator, ExecuteError, Session};
-use sql::Names;
+use sql::{Bulk, Names, Qualified, SyntaxError};
 use types::Consistency;
 
+use crate::caret::caret;
 use crate::catalog::{Catalog, column_names};
 use crate::causal::Contexts;
 use crate::command::{CausalMode, Command};
@@ -38,7 +40,7 @@ use crate::common::access::Access;
 use crate::common::host::CQL_PORT;
 use crate::common::print::{Expand, Format};
 use crate::common::screen::{Output, Screen, data};
-use crate::copy::{Copier, CopyCommand};
+use crate::copy::{BulkRunner, Copier, CopyCommand};
 use crate::help::help;
 use crate::playground::control::Playground;
 
@@ -49,6 +51,7 @@ pub(crate) use paging::{Pause, Turn};
 
 /// A shell that is connected to a cluster.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(crate) struct Shell {
     session: Session,
     /// The contact points and the access of `session`, for a session that replaces it.
@@ -278,8 +281,33 @@ impl Shell {
     }
 
     async fn copy(&mut self, copy: &CopyCommand) -> Result<(), ShellError> {
+        if let Some(table) = copy.imported() {
+            self.doubt_contexts(table).await;
+        }
         let copier = Copier { session: &self.session, input_is_taken: self.input_is_taken };
         let said = copier.run(copy).await?;
         Ok(self.output.screen.say(&said)?)
+    }
+
+    async fn bulk(
+        &mut self,
+        text: &str,
+        parsed: Result<Bulk, SyntaxError>,
+    ) -> Result<(), ShellError> {
+        let bulk = parsed.map_err(|error| {
+            let error = error.to_string();
+            ShellError::Syntax { place: caret(text, &error).unwrap_or_default(), error }
+        })?;
+        self.doubt_contexts(bulk.table()).await;
+        let runner = BulkRunner { session: &self.session, asks: self.is_typed() };
+        let said = Box::pin(runner.run(bulk)).await?;
+        Ok(self.output.screen.say(&said)?)
+    }
+
+    /// Notes that any row of a table may be about to change.
+    async fn doubt_contexts(&mut self, table: &Qualified) {
+        if let Ok(Some(table)) = self.catalog.siblings_table(&self.session, table).await {
+            self.contexts.doubt(table.name);
+        }
     }
 }

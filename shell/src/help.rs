@@ -247,7 +247,7 @@ pub(crate) const STATEMENTS: &[Topic] = &[
         "DELETE [column, …] FROM table [USING CONTEXT blob AND …] WHERE relations [IF EXISTS | IF \
          conditions] [RETURNING *];",
         "deletes rows or columns; with a context, deletes only the versions that the context \
-         covers",
+         covers; see also HELP BULK",
     ),
     topic(
         &["DROP IDENTITY"],
@@ -287,7 +287,8 @@ pub(crate) const STATEMENTS: &[Topic] = &[
         &["INSERT"],
         "INSERT INTO table (column, …) VALUES (value, …) | JSON 'text' [IF NOT EXISTS] [USING \
          CONTEXT blob AND TTL n AND …] [RETURNING *];",
-        "writes a new version of a row, which replaces the versions that the context covers",
+        "writes a new version of a row, which replaces the versions that the context covers; see \
+         also HELP BULK",
     ),
     topic(
         &["LIST", "LIST ROLES", "LIST USERS", "LIST PERMISSIONS"],
@@ -319,7 +320,7 @@ pub(crate) const STATEMENTS: &[Topic] = &[
          value, counter = counter + n, … WHERE relations [IF EXISTS | IF conditions] [RETURNING \
          *];",
         "writes some columns of a row; the others keep their values from the version that the \
-         write replaces; see also HELP COUNTERS",
+         write replaces; see also HELP COUNTERS and HELP BULK",
     ),
     topic(&["USE"], "USE keyspace;", "sets the keyspace for unqualified table names"),
 ];

@@ -1,5 +1,6 @@
 //! COPY on real processes: round trips, interruptions, rejected rows and cqlsh compatibility.
 
+mod bulk;
 mod counters;
 mod cqlsh;
 mod files;
@@ -31,6 +32,8 @@ const LIMIT: Duration = Duration::from_mins(20);
 /// A cluster and a directory that the shell runs in.
 struct Place {
     cluster: Cluster,
+    /// The address that the shell connects to.
+    host: String,
     directory: TempDir,
 }
 
@@ -46,7 +49,8 @@ impl Place {
 
     fn of(cluster: Cluster, name: &str, tables: &[&str]) -> Result<Self> {
         cluster.define_app(cluster.nodes().len(), tables)?;
-        Ok(Self { cluster, directory: place::scratch(&format!("{name}-files"))? })
+        let host = cluster.addresses()[0].to_string();
+        Ok(Self { cluster, host, directory: place::scratch(&format!("{name}-files"))? })
     }
 
     fn path(&self, file: &str) -> PathBuf {
@@ -65,7 +69,7 @@ impl Place {
     fn shell(&self, statement: &str) -> Result<Command> {
         let mut command = Command::new(place::binary()?);
         command.current_dir(self.directory.path()).env("HOME", place::shared()?);
-        command.arg("shell").arg(self.cluster.addresses()[0].to_string()).arg("-e").arg(statement);
+        command.arg("shell").arg(&self.host).arg("-e").arg(statement);
         Ok(command)
     }
 

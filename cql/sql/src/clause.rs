@@ -104,6 +104,17 @@ impl Selector {
         Self::Call { function: function.into(), arguments: Vec::new() }
     }
 
+    /// Whether one result row stands for many rows of the table.
+    pub fn is_aggregate(&self) -> bool {
+        self.has(&|one| match one {
+            Self::CountRows => true,
+            Self::Call { function, .. } => {
+                matches!(function.name.text.as_str(), "avg" | "count" | "max" | "min" | "sum")
+            }
+            _ => false,
+        })
+    }
+
     /// Returns whether this selector or a nested one satisfies `is_it`. Element keys are not
     /// searched.
     pub fn has(&self, is_it: &impl Fn(&Self) -> bool) -> bool {

@@ -542,6 +542,12 @@ impl Function {
         FUNCTIONS.iter().find(|function| function.name == name || function.others.contains(&name))
     }
 
+    /// Whether the result is random or comes from the clock.
+    pub fn is_changing(&self) -> bool {
+        use FunctionId::{CurrentDate, CurrentTime, CurrentTimestamp, Now, Uuid};
+        matches!(self.id, Uuid | Now | CurrentDate | CurrentTime | CurrentTimestamp)
+    }
+
     /// Describes the parameters for messages: `one number`, `(timestamp, duration [, timestamp])`.
     pub fn takes(&self) -> String {
         let forms: Vec<String> = match self.forms {

@@ -7,7 +7,8 @@
 //! SQL spellings such as `BETWEEN` become the tree of their CQL form. Other SQL gets a [`hint()`].
 //!
 //! For the shell, [`split`] divides a script into statements, [`complete`] provides tab completion,
-//! and [`tones`] provides syntax highlighting. [`mask_passwords`] makes any text safe to show.
+//! and [`tones`] provides syntax highlighting. [`parse_bulk`] parses the statements that only the
+//! shell runs. [`mask_passwords`] makes any text safe to show.
 //! A [`Shape`] is a statement without its literals, for statistics.
 //!
 //! ```text
@@ -54,7 +55,7 @@ pub use function::{FUNCTIONS, Form, Function, FunctionId, Parameter, ReturnType}
 pub use hint::hint;
 pub use index::{CollectionPart, CreateIndex, DropIndex, IndexedColumn};
 pub use mask::{mask_hashes, mask_passwords};
-pub use parser::{DEPTH_MAX, parse, parse_table_name, parse_values};
+pub use parser::{Bulk, DEPTH_MAX, parse, parse_bulk, parse_table_name, parse_values};
 pub use position::{At, Position};
 pub use role::{
     Grant, Membership, PERMISSIONS, Password, ResourceName, RoleDefinition, RoleOptions,

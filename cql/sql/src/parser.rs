@@ -5,6 +5,7 @@
 //! grouped by file: [`definition`] for schema statements, [`query`] for data statements, and
 //! [`clause`] and [`term`] for their parts.
 
+mod bulk;
 mod clause;
 mod definition;
 mod describe;
@@ -29,6 +30,8 @@ use sqlparser::tokenizer::Token;
 use crate::lex::{Cql, lex, position, shown, uuid_of};
 use crate::{Name, Position, PropertyValue, Qualified, Statement, SyntaxError, Term};
 use types::words::is_reserved;
+
+pub use bulk::{Bulk, parse_bulk};
 
 /// The maximum nesting depth of terms, types and selectors.
 pub const DEPTH_MAX: usize = 64;
@@ -77,11 +80,8 @@ pub fn parse_values(text: &str) -> Result<Vec<Term>, SyntaxError> {
 fn parse_whole(text: &str) -> Result<Statement, SyntaxError> {
     let mut parser = Parser::new(text)?;
     let statement = parser.statement(text)?;
-    while parser.takes(&Token::SemiColon) {}
-    match parser.peek() {
-        Token::EOF => Ok(statement),
-        _ => parser.refuse("the end of the statement"),
-    }
+    parser.end()?;
+    Ok(statement)
 }
 
 /// Parses the value of an option, which is the text after its `=`.
@@ -177,17 +177,22 @@ impl Parser {
     /// Returns whether the rest of the statement contains `MASKED WITH f(…)`, `MASKED WITH DEFAULT`
     /// or `ALTER c DROP MASKED`.
     fn masks_columns(&mut self) -> bool {
+        self.is_ahead(Self::is_mask)
+    }
+
+    /// Returns whether `is_here` holds at any of the remaining tokens.
+    fn is_ahead(&mut self, is_here: impl Fn(&Self) -> bool) -> bool {
         // The cost of a lookahead grows with its distance, so advance and then rewind instead.
         let mut steps = 0_usize;
-        while *self.peek() != Token::EOF && !self.is_mask() {
+        while *self.peek() != Token::EOF && !is_here(self) {
             self.advance();
             steps += 1;
         }
-        let is_masked = *self.peek() != Token::EOF;
+        let is_found = *self.peek() != Token::EOF;
         for _ in 0..steps {
             self.tokens.prev_token();
         }
-        is_masked
+        is_found
     }
 
     fn is_mask(&self) -> bool {
@@ -209,6 +214,12 @@ impl Parser {
             self.advance();
         }
         Statement::Unsupported { what, text: whole(text) }
+    }
+
+    /// Consumes the trailing semicolons, or fails if anything else remains.
+    fn end(&mut self) -> Result<(), SyntaxError> {
+        while self.takes(&Token::SemiColon) {}
+        if *self.peek() == Token::EOF { Ok(()) } else { self.refuse("the end of the statement") }
     }
 
     fn peek(&self) -> &Token {

@@ -6,7 +6,6 @@
 //! The shell's node coordinates all reads, because another node may have another schema.
 
 mod filter;
-mod scan;
 mod static_siblings;
 
 use std::cell::RefCell;
@@ -22,11 +21,11 @@ use super::dump::Dump;
 use super::form::CopyCommand;
 use super::options::Options;
 use super::record::Layout;
+use super::scan::Scan;
 use crate::common::progress::{Progress, Rate};
 use crate::common::ranges::{TokenRange, TokenRanges};
 use crate::common::table::{Scope, Table};
 use filter::RowFilter;
-use scan::Scan;
 use static_siblings::{StaticQuery, StaticSiblings};
 
 /// The target number of pages per range.

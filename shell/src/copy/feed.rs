@@ -44,7 +44,7 @@ pub(super) struct Line {
 
 impl Line {
     /// Estimates the row's memory use.
-    fn bytes(&self) -> usize {
+    pub(super) fn bytes(&self) -> usize {
         self.text.len() + self.values.iter().flatten().map(Bytes::len).sum::<usize>()
     }
 }

@@ -22,6 +22,7 @@ use super::late::DuplicateCheck;
 use super::ledger::{Ledger, Outcome};
 use super::lookup::Lookup;
 use super::options::Options;
+use super::record::Layout;
 use super::records::Records;
 use super::repeats::RepeatWarning;
 use super::target::Target;
@@ -44,7 +45,7 @@ const RATE_MAX: u32 = 1_000_000;
 pub(super) struct Imported {
     /// The rows that were read.
     pub(super) rate: Rate,
-    outcome: Outcome,
+    pub(super) outcome: Outcome,
     /// The timestamp after that of the last row.
     pub(super) next_us: i64,
     /// The file that contains the failed rows.
@@ -53,6 +54,25 @@ pub(super) struct Imported {
     error_options: String,
     /// The reason for the first failure.
     first_failure: Option<String>,
+}
+
+/// A source of rows to write: a file, or the query of `INSERT … SELECT`.
+pub(super) trait Units {
+    /// Returns the next unit, or `None` after the last one. This method is cancel-safe.
+    async fn next_unit(&mut self) -> Result<Option<Unit>, CopyError>;
+
+    /// Returns the layout of the units so far.
+    fn layout(&self) -> &Layout;
+}
+
+impl Units for Feed {
+    async fn next_unit(&mut self) -> Result<Option<Unit>, CopyError> {
+        self.next().await
+    }
+
+    fn layout(&self) -> &Layout {
+        &self.records().layout
+    }
 }
 
 /// Imports one file. In a last-write-wins table, its first row gets the timestamp `start_us`.
@@ -80,35 +100,49 @@ pub(super) async fn import(
     let retries = Retries::new(options.attempts_max);
     let is_empty = !table.keeps_siblings() || lookup.is_empty(table, retries).await?;
     let extent = (records.input.spot(), file_len);
-    let mut ledger =
-        Ledger::open(&copy, table, records.layout.clone(), extent, is_empty, start_us)?;
+    let ledger = Ledger::open(&copy, table, records.layout.clone(), extent, is_empty, start_us)?;
     let key = table.keeps_siblings().then(|| target.key().to_vec());
     let mut feed = Feed::new(records, key, &options, ledger.begin())?;
     let progress = Progress::new(file_len);
-    let (rows, late) = run(&target, &mut feed, &mut ledger, &options, &progress).await?;
-    let rate = Rate { rows, took: progress.took() };
-    drop(progress);
-    late.look(&target, &mut ledger.outcome).await;
-    if ledger.outcome.conflicts > 0 && !options.siblings {
+    let repeats = RepeatWarning::new(target.replaces_rows().then(|| target.key().to_vec()));
+    let imported = write_units(&target, &mut feed, ledger, &options, progress, repeats).await?;
+    let outcome = imported.outcome;
+    if outcome.conflicts > 0 && !options.siblings {
         let why = if is_empty || options.replaces {
             "the file repeats their keys, or another client wrote them"
         } else {
             "to replace the old versions, import the file WITH REPLACE = true"
         };
-        warn(&format!("COPY left siblings in {}: {why}", count_of_rows(ledger.outcome.conflicts)));
+        warn(&format!("COPY left siblings in {}: {why}", count_of_rows(outcome.conflicts)));
     }
-    if ledger.outcome.without_statics > 0 && options.replaces {
+    if outcome.without_statics > 0 && options.replaces {
         warn(&format!(
             "REPLACE kept any old static values for {} with only empty static fields: to clear \
              them, DELETE those columns",
-            count_of_rows(ledger.outcome.without_statics)
+            count_of_rows(outcome.without_statics)
         ));
     }
+    Ok(Imported { error_options: options.again(feed.records().detected), ..imported })
+}
+
+/// Writes all units, and finishes the ledger.
+pub(super) async fn write_units(
+    target: &Target<'_>,
+    feed: &mut impl Units,
+    mut ledger: Ledger,
+    options: &Options,
+    progress: Progress,
+    repeats: RepeatWarning,
+) -> Result<Imported, CopyError> {
+    let (rows, late) = run(target, feed, &mut ledger, options, &progress, repeats).await?;
+    let rate = Rate { rows, took: progress.took() };
+    drop(progress);
+    late.look(target, &mut ledger.outcome).await;
     Ok(Imported {
         rate,
         next_us: ledger.begin().time_us.saturating_add_unsigned(ledger.spot().rows),
         error_file: ledger.error_file(),
-        error_options: options.again(feed.records().detected),
+        error_options: options.again(None),
         first_failure: ledger.first_failure(),
         outcome: ledger.finish()?,
     })
@@ -143,16 +177,16 @@ impl Imported {
 /// Writes all units of the feed. Returns the row count and the rows to check for duplicates.
 async fn run(
     target: &Target<'_>,
-    feed: &mut Feed,
+    feed: &mut impl Units,
     ledger: &mut Ledger,
     options: &Options,
     progress: &Progress,
+    mut repeats: RepeatWarning,
 ) -> Result<(u64, DuplicateCheck), CopyError> {
     let mut gather =
         Batcher::new(if target.takes_batches() { options.batch_rows.get() } else { 1 });
     let mut under_way = FuturesUnordered::new();
     let mut late = DuplicateCheck::default();
-    let mut repeats = RepeatWarning::new(target.replaces_rows().then(|| target.key().to_vec()));
     let (mut fed, mut rows, mut is_fed) = (ledger.spot().rows, 0, false);
     loop {
         let has_room = under_way.len() < options.requests_max.get();
@@ -168,10 +202,10 @@ async fn run(
                     settle(ledger, &mut gather, &mut late, done)?;
                     None
                 }
-                unit = feed.next(), if may_feed => if let Some(unit) = unit? {
+                unit = feed.next_unit(), if may_feed => if let Some(unit) = unit? {
                     rows += unit.end.rows - unit.first;
                     fed = unit.end.rows;
-                    ledger.follow(&feed.records().layout);
+                    ledger.follow(feed.layout());
                     if let Content::Rows(lines, _) = &unit.content {
                         repeats.check(unit.first, &lines[0]);
                     }

@@ -26,6 +26,7 @@ use super::record::Layout;
 use super::state::CopyState;
 use super::writer::{PriorWrites, UnitOutcome};
 use crate::common::clock::now;
+use crate::common::print::count_of_rows;
 use crate::common::screen::note;
 use crate::common::table::Table;
 
@@ -97,6 +98,7 @@ pub(super) struct Ledger {
     unsure_until: u64,
     malformed_max: u64,
     failed_max: u64,
+    is_finished: bool,
 }
 
 impl Ledger {
@@ -144,6 +146,7 @@ impl Ledger {
             unsure_until,
             malformed_max: options.parse_errors_max,
             failed_max: options.insert_errors_max,
+            is_finished: false,
         })
         .and_then(|mut ledger: Self| {
             // Before sending any row, record on disk that rows may have been sent.
@@ -266,6 +269,7 @@ impl Ledger {
     /// could lose failed rows unnoticed.
     pub(super) fn finish(mut self) -> Result<Outcome, CopyError> {
         self.failures.sync()?;
+        self.is_finished = true;
         if let Some(state) = self.state.take() {
             state.remove()?;
         }
@@ -286,8 +290,12 @@ impl Ledger {
 impl Drop for Ledger {
     /// Tries to save a checkpoint, so that an unfinished import can be resumed.
     fn drop(&mut self) {
-        if self.state.is_none() {
+        if self.is_finished {
             return;
+        }
+        if self.state.is_none() {
+            let rows = count_of_rows(self.outcome.written);
+            return note(&format!("stopped: copied {rows}, and perhaps some that were in flight"));
         }
         match self.save() {
             Ok(()) if self.has_counters => note(&format!(

@@ -54,8 +54,8 @@ impl<'a> Lookup<'a> {
         let answer = self.session.execute(request.at(level)).await?;
         self.warning.call_once(|| {
             warn(&format!(
-                "not all replicas are available, so COPY looks for existing rows at {level}: a \
-                 version that it misses stays as a sibling"
+                "not all replicas are available, so the shell looks for existing rows at \
+                 {level}: a version that it misses stays as a sibling"
             ));
         });
         Ok(answer)

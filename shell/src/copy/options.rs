@@ -167,7 +167,7 @@ const WRITES_UNDER_WAY: NonZeroUsize = NonZeroUsize::new(512).expect("it is not 
 /// The upper limit of MAXREQUESTS. More would not help, and each request holds a row or a page in
 /// memory.
 const REQUESTS_MAX: usize = 4_096;
-const ATTEMPTS: NonZeroU32 = NonZeroU32::new(5).expect("it is not 0");
+pub(super) const ATTEMPTS: NonZeroU32 = NonZeroU32::new(5).expect("it is not 0");
 const PAGE_ROWS: NonZeroU16 = NonZeroU16::new(1_000).expect("it is not 0");
 const INGEST_RATE: NonZeroU32 = NonZeroU32::new(100_000).expect("it is not 0");
 const CHUNK_ROWS: NonZeroU32 = NonZeroU32::new(5_000).expect("it is not 0");

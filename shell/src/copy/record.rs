@@ -359,7 +359,7 @@ impl Layout {
     }
 
     /// Checks that a row has its whole key. A row with only static values needs no clustering key.
-    fn check_key(&self, values: &[Option<Bytes>]) -> Result<(), RecordError> {
+    pub(super) fn check_key(&self, values: &[Option<Bytes>]) -> Result<(), RecordError> {
         let cells = || self.columns.iter().zip(values);
         let has = |role| cells().any(|(column, value)| column.role == role && value.is_some());
         let is_needed = |role| match role {

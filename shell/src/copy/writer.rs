@@ -456,7 +456,7 @@ impl<'a> Work<'a> {
     }
 }
 
-fn is_refused(error: &ExecuteError) -> bool {
+pub(super) fn is_refused(error: &ExecuteError) -> bool {
     matches!(error, ExecuteError::Server(error) if error.kind == ServerErrorKind::Invalid)
 }
 

@@ -9,7 +9,7 @@ use crate::Exit;
 use crate::caret::caret;
 use crate::command::CommandError;
 use crate::common::access::AccessError;
-use crate::copy::CopyError;
+use crate::copy::{BulkError, CopyError};
 use crate::input::{TooLong, has_password};
 use crate::playground::control::NodeError;
 
@@ -24,7 +24,7 @@ pub(crate) enum ShellError {
     Changes(#[from] TableError),
     /// A statement has a syntax error, whose position is shown below the message.
     #[error("{error}\n{place}")]
-    Syntax { error: ExecuteError, place: String },
+    Syntax { error: String, place: String },
     #[error(transparent)]
     Command(#[from] CommandError),
     #[error("\\node works only in the shell of `starling playground`, which runs the nodes")]
@@ -88,6 +88,8 @@ pub(crate) enum ShellError {
     Io(#[from] io::Error),
     #[error(transparent)]
     Copy(CopyError),
+    #[error(transparent)]
+    Bulk(#[from] BulkError),
 }
 
 impl From<CopyError> for ShellError {
@@ -116,7 +118,7 @@ impl ShellError {
         match self {
             Self::Execute(error) if is_syntax(&error) && !has_password(statement) => {
                 match caret(statement, &error.to_string()) {
-                    Some(place) => Self::Syntax { error, place },
+                    Some(place) => Self::Syntax { error: error.to_string(), place },
                     None => Self::Execute(error),
                 }
             }

@@ -5,6 +5,14 @@ use super::{Topic, topic};
 /// The concepts, each with the commands that show it at work.
 pub(crate) const CONCEPTS: &[Topic] = &[
     topic(
+        &["BULK", "ALLOW FILTERING", "INSERT SELECT"],
+        "DELETE FROM table [WHERE relations] ALLOW FILTERING;  UPDATE table SET … [WHERE \
+         relations] ALLOW FILTERING;  INSERT INTO table (column, …) SELECT …",
+        "The shell reads the rows that match, and writes each by its key. At a prompt, it first \
+         counts them and asks. DELETE and UPDATE skip a row that changes meanwhile, and warn. \
+         These statements are not atomic, but they are safe to repeat.",
+    ),
+    topic(
         &["CHANGES", "CHANGE STREAM", "CDC"],
         "ALTER TABLE table WITH cdc = true;  WATCH table;  SELECT change_position(), … FROM table \
          USING CHANGES AFTER null|position",

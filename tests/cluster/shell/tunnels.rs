@@ -1,41 +1,24 @@
 //! Commands work through a forwarded port, and the shell stays with the node behind it.
 
 use std::collections::BTreeSet;
-use std::net::IpAddr;
 
 use anyhow::{Result, ensure};
 use harness::commands::{rows, succeed};
 use harness::prompt::{ask, person};
+use harness::tunnel::Tunnel;
 use harness::{Cluster, place, wait};
-use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Runtime;
 
 const TABLE: &str = "CREATE TABLE app.t (k int PRIMARY KEY, v text) WITH cdc = true";
 const WHO: &str = "SELECT listen_address FROM system.local;";
 
-/// Forwards a free port to a node until the runtime is dropped. Returns it as `localhost:port`.
-#[expect(clippy::disallowed_methods, reason = "each connection is forwarded by a task")]
-fn tunnel(runtime: &Runtime, node: IpAddr) -> Result<String> {
-    let listener = runtime.block_on(TcpListener::bind("127.0.0.1:0"))?;
-    let port = listener.local_addr()?.port();
-    runtime.spawn(async move {
-        while let Ok((mut near, _)) = listener.accept().await {
-            tokio::spawn(async move {
-                let mut far = TcpStream::connect((node, 9042)).await?;
-                tokio::io::copy_bidirectional(&mut near, &mut far).await
-            });
-        }
-    });
-    Ok(format!("localhost:{port}"))
-}
-
 #[test]
 fn commands_need_only_the_address_that_they_are_given() -> Result<()> {
     // These nodes advertise their proxies, which take no CQL connections.
     let cluster = Cluster::builder("tunnel-only").behind_proxies().start_app(&[])?;
-    let runtime = Runtime::new()?;
     let node = cluster.addresses()[1];
-    let host = tunnel(&runtime, node)?;
+    let tunnel = Tunnel::to(node)?;
+    let host = tunnel.host.clone();
     let script = format!("{TABLE}; USE app; INSERT INTO t (k, v) VALUES (1, 'tea'); {WHO}");
     let shown = succeed(&["shell", &host, "--format", "json", "-e", &script])?;
     assert_eq!(rows(&shown, "listen_address"), [node.to_string()]);
@@ -51,7 +34,8 @@ fn the_shell_prefers_a_tunnel_and_an_application_uses_all_nodes() -> Result<()> 
     let home = place::scratch("tunnel")?;
     let runtime = Runtime::new()?;
     let nodes = cluster.addresses();
-    let host = tunnel(&runtime, nodes[1])?;
+    let tunnel = Tunnel::to(nodes[1])?;
+    let host = tunnel.host.clone();
     let session = runtime.block_on(driver::Session::builder().contact(&host).connect())?;
     let mut used = BTreeSet::new();
     wait::until("requests to all nodes", std::time::Duration::from_mins(1), || {
@@ -72,7 +56,7 @@ fn the_shell_prefers_a_tunnel_and_an_application_uses_all_nodes() -> Result<()> 
     expect(&format!("\\connect {}", nodes[2]), &format!("starling:app@{}> ", nodes[2]))?;
     expect(WHO, &nodes[2].to_string())?;
     expect(&format!("\\connect {host}"), "now connected to 127.0.0.1:")?;
-    drop(runtime);
+    drop(tunnel);
     expect(WHO, "lost 127.0.0.1:")?;
     expect("\\connect", "cannot reach localhost:")?;
     expect("SELECT * FROM t;", "(0 rows")?;

@@ -56,6 +56,7 @@ pub mod threads;
 pub mod trace;
 mod transient;
 pub mod trend;
+pub mod tunnel;
 pub mod wait;
 
 pub use advice::Advice;

@@ -1,4 +1,4 @@
-//! Runs `docs/how-to/duckdb.md` with DuckDB, which may not download extensions.
+//! Runs `docs/how-to/duckdb.md` with the real package, which may not download extensions.
 
 use anyhow::Result;
 use harness::Cluster;

@@ -11,10 +11,10 @@ use bytes::Bytes;
 use driver::{Prepared, Row, Session};
 use types::Value;
 
-use super::scan::Scan;
 use crate::common::table::{Column, Role, Scope, Table};
 use crate::copy::CopyError;
 use crate::copy::dump::Dump;
+use crate::copy::scan::Scan;
 
 /// Selects the partition key, the static columns, the context if the file has one, the number of
 /// versions and the token.

@@ -1,8 +1,8 @@
-//! Reads the pages of one token range, and prefetches the first ones.
+//! Reads the pages of a query, with retries. An export prefetches the first ones of each range.
 
 use std::collections::VecDeque;
 
-use driver::{Answer, ExecuteError, Pages, Prepared, Session};
+use driver::{Answer, ExecuteError, Pages, Prepared, Request, Session};
 use types::Value;
 
 use crate::common::ranges::TokenRange;
@@ -13,7 +13,7 @@ use crate::copy::options::Options;
 /// How many pages of a range are prefetched while it waits to be written.
 const PAGES_AHEAD: usize = 4;
 
-/// The remaining pages of a range.
+/// The remaining pages of a query.
 pub(super) struct Scan<'a> {
     /// The prefetched pages, in order.
     ahead: VecDeque<Answer>,
@@ -23,6 +23,10 @@ pub(super) struct Scan<'a> {
 }
 
 impl<'a> Scan<'a> {
+    pub(super) fn new(session: &'a Session, request: Request, retries: Retries) -> Self {
+        Self { ahead: VecDeque::new(), rest: Some(session.pages(request)), retries }
+    }
+
     /// Reads the first pages of a range. The markers of `select` are the bounds of the range.
     pub(super) async fn begin(
         session: &'a Session,
@@ -32,8 +36,7 @@ impl<'a> Scan<'a> {
     ) -> Result<Self, CopyError> {
         let bounds = [range.after, range.last].map(|token| Some(Value::Bigint(token)));
         let request = select.bind(&bounds)?.page_rows(options.page_rows).idempotent();
-        let (rest, retries) = (Some(session.pages(request)), Retries::new(options.attempts_max));
-        let mut scan = Self { ahead: VecDeque::new(), rest, retries };
+        let mut scan = Self::new(session, request, Retries::new(options.attempts_max));
         while scan.ahead.len() < PAGES_AHEAD {
             let Some(page) = scan.fetch().await? else { break };
             scan.ahead.push_back(page);

@@ -1,0 +1,142 @@
+//! Bulk statements: the shell pages through the rows that a query finds, and writes them by key.
+//!
+//! ```text
+//! DELETE, UPDATE … ALLOW FILTERING   query -> filtered: one conditional write per row
+//! INSERT … SELECT                    query -> insert: the writer of COPY FROM
+//! ```
+//!
+//! Invariants: only a bounded number of pages is in memory, and each statement is safe to repeat.
+//! A statement that stops early prints how many rows it has changed.
+
+mod filtered;
+mod insert;
+mod query;
+
+use std::fmt::Display;
+use std::io::{self, Write as _};
+use std::time::Duration;
+
+use driver::{ExecuteError, Session};
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use sql::{Bulk, Function, Qualified, Tone};
+
+use super::CopyError;
+use super::options::ATTEMPTS;
+use crate::common::print::{count_of_rows, harmless_lines};
+use crate::common::retry::Retries;
+use crate::common::table::Table;
+use query::Query;
+
+const RETRIES: Retries = Retries::new(ATTEMPTS);
+
+/// How often the question checks for an answer. A blocking read would ignore Ctrl-C.
+const ANSWER_POLL: Duration = Duration::from_millis(20);
+
+/// Executes bulk statements.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct BulkRunner<'a> {
+    pub(crate) session: &'a Session,
+    /// Whether to count the rows and ask before the first write.
+    pub(crate) asks: bool,
+}
+
+/// Why a bulk statement failed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum BulkError {
+    /// The statement is invalid, and has changed nothing.
+    #[error("{0}")]
+    Refused(String),
+    #[error("nothing was changed")]
+    Declined,
+    /// The count at a prompt was 0. This is no error for the user.
+    #[error("0 rows match, so nothing was changed")]
+    NoRows,
+    #[error("cannot write the row {key}: {error}")]
+    Write { key: String, error: ExecuteError },
+    #[error(transparent)]
+    Execute(#[from] ExecuteError),
+    #[error(transparent)]
+    Copy(#[from] CopyError),
+    #[error(transparent)]
+    Io(#[from] io::Error),
+}
+
+impl BulkRunner<'_> {
+    /// Executes a statement and returns its summary.
+    pub(crate) async fn run(self, bulk: Bulk) -> Result<String, BulkError> {
+        let table = self.table(bulk.table()).await?;
+        let outcome = match bulk {
+            Bulk::Delete(delete) => filtered::delete(self, &table, delete).await,
+            Bulk::Update(update) => filtered::update(self, &table, update).await,
+            Bulk::Insert { table: name, columns, select } => {
+                insert::insert(self, &table, name, &columns, *select).await
+            }
+        };
+        match outcome {
+            Err(empty @ BulkError::NoRows) => Ok(empty.to_string()),
+            outcome => outcome,
+        }
+    }
+
+    /// Describes a table, and refuses one that bulk statements cannot use.
+    async fn table(self, name: &Qualified) -> Result<Table, BulkError> {
+        let table = super::describe(self.session, name, RETRIES).await?;
+        let shown = table.shown();
+        if table.is_view {
+            return refuse(format!("{shown} is a materialized view: name its base table"));
+        }
+        if !table.counters.is_empty() {
+            return refuse(format!("{shown} has counters, which bulk statements do not support"));
+        }
+        Ok(table)
+    }
+
+    /// At a prompt, counts the rows and asks a question such as `Delete 3 rows from t?`. Returns
+    /// the count.
+    async fn confirm(
+        self,
+        query: &Query<'_>,
+        question: impl Fn(&str) -> String,
+    ) -> Result<Option<u64>, BulkError> {
+        if !self.asks {
+            return Ok(None);
+        }
+        let rows = query.count(|_| true).await?;
+        if rows == 0 {
+            return Err(BulkError::NoRows);
+        }
+        let question = question(&count_of_rows(rows));
+        // A pasted statement is no answer, and the ones after it must not run without this one.
+        loop {
+            write!(io::stderr(), "{} [y/N] ", harmless_lines(&question))?;
+            match read_line().await?.trim().to_lowercase().as_str() {
+                "y" | "yes" => return Ok(Some(rows)),
+                "" | "n" | "no" => return Err(BulkError::Declined),
+                _ => {}
+            }
+        }
+    }
+}
+
+/// Reads a line from the terminal.
+async fn read_line() -> io::Result<String> {
+    let stdin = io::stdin();
+    let mut input = [PollFd::new(&stdin, PollFlags::IN)];
+    while poll(&mut input, Some(&Timespec::default())).is_ok_and(|ready| ready == 0) {
+        tokio::time::sleep(ANSWER_POLL).await;
+    }
+    let mut line = String::new();
+    stdin.read_line(&mut line)?;
+    Ok(line)
+}
+
+/// Whether an expression calls a function that has another result in the next run.
+fn is_changing(expression: &impl Display) -> bool {
+    let text = expression.to_string();
+    let calls = sql::tones(&text).into_iter().filter(|(tone, _)| *tone == Tone::Function);
+    calls.filter_map(|(_, name)| Function::find(name)).any(Function::is_changing)
+}
+
+fn refuse<T>(why: impl Into<String>) -> Result<T, BulkError> {
+    Err(BulkError::Refused(why.into()))
+}

@@ -1,0 +1,301 @@
+//! `DELETE` and `UPDATE` with `ALLOW FILTERING`, and `INSERT … SELECT`.
+
+use anyhow::{Result, ensure};
+use harness::prompt::{DRAWN, GIVEN, QUIET, ask, person};
+use harness::terminal::plain;
+use harness::tunnel::Tunnel;
+use harness::{Cluster, commands};
+
+use super::{COLUMNS, Place, create, ensure_same, row_count, siblings};
+
+const MODES: [&str; 3] = ["siblings", "merge", "lww"];
+
+/// Starts a node that the shell reaches only through a tunnel, with a table for each mode.
+fn tunneled(name: &str) -> Result<(Place, Tunnel)> {
+    let cluster = Cluster::builder(name).nodes(1).behind_proxies().start()?;
+    let tables = MODES.map(|mode| create(mode, mode));
+    let mut place = Place::of(cluster, name, &tables.each_ref().map(String::as_str))?;
+    let tunnel = Tunnel::to(place.cluster.addresses()[0])?;
+    place.host.clone_from(&tunnel.host);
+    Ok((place, tunnel))
+}
+
+#[test]
+fn rows_that_another_client_writes_after_the_scan_stay_as_they_are() -> Result<()> {
+    let (place, tunnel) = tunneled("bulk-race")?;
+    let mut client = place.cluster.nodes()[0].client()?;
+    for mode in MODES {
+        let update = format!("UPDATE app.{mode} SET n = 7");
+        let delete = format!("DELETE FROM app.{mode}");
+        for (k, statement, first_row) in [(1, update, &["scanned | 7"][..]), (2, delete, &[])] {
+            let values = (1..=4).map(|c| format!("({k}, {c}, 'scanned')"));
+            let values = values.collect::<Vec<_>>().join(", ");
+            client.run(&format!("INSERT INTO app.{mode} (k, c, name) VALUES {values}"))?;
+            client.run(&format!("INSERT INTO app.{mode} (k, c) VALUES ({k}, 5)"))?;
+            let bulk = format!("{statement} WHERE k = {k} ALLOW FILTERING");
+            let mut shell =
+                tunnel.hold_at("scanned", || place.begin(&bulk, &place.path("said")))?;
+            client.run(&format!("UPDATE app.{mode} SET name = 'new' WHERE k = {k} AND c = 2"))?;
+            client.run(&format!("UPDATE app.{mode} SET v = 'added' WHERE k = {k} AND c = 3"))?;
+            client.run(&format!("DELETE FROM app.{mode} WHERE k = {k} AND c IN (4, 5)"))?;
+            if first_row.is_empty() {
+                client.run(&format!("INSERT INTO app.{mode} (k, c, v) VALUES ({k}, 5, 'new')"))?;
+            }
+            let others = format!("SELECT * FROM app.{mode} WHERE k = {k} AND c > 1");
+            let before = place.rows(&others)?;
+            tunnel.release();
+            let status = shell.wait()?;
+            let said = place.read("said")?;
+            ensure!(status.success() && said.contains("skipped 4 rows that changed"), "{said}");
+            ensure!(said.contains("ted 1 row in"), "{said}");
+            assert_eq!(place.rows(&others)?, before, "{bulk}");
+            let first = format!("SELECT name, n FROM app.{mode} WHERE k = {k} AND c = 1");
+            assert_eq!(place.rows(&first)?, first_row, "{bulk}");
+        }
+    }
+    place.finish()
+}
+
+#[test]
+fn a_prompt_asks_first_and_counts_the_rows_after_ctrl_c() -> Result<()> {
+    let (place, tunnel) = tunneled("bulk-prompt")?;
+    let lines = (0..2_000).map(|c| format!("1,{c},name {c},1,v\n"));
+    place.write("rows.csv", &lines.collect::<Vec<_>>().concat())?;
+    place.run(&format!("COPY app.merge {COLUMNS} FROM 'rows.csv'"))?;
+    let mut shell = person(&tunnel.host, place.directory.path())?;
+    let said = ask(&mut shell, "DELETE FROM app.merge WHERE n = 2 ALLOW FILTERING;")?;
+    ensure!(said.contains("0 rows match"), "{said}");
+    for (statement, question, changed) in [
+        ("INSERT INTO app.siblings SELECT * FROM app.merge;", "Copy", "app.siblings"),
+        ("UPDATE app.merge SET n = 2 ALLOW FILTERING;", "Update", "app.merge WHERE n = 2"),
+    ] {
+        let count = || place.rows(&format!("SELECT c FROM {changed} ALLOW FILTERING"));
+        let mut enter = |answer: &str| {
+            shell.type_in(statement)?;
+            shell.read_for(QUIET);
+            shell.type_in("\r")?;
+            shell.expect(GIVEN)?;
+            shell.expect(&format!("{question} 2000 rows"))?;
+            shell.type_in(answer)?;
+            if answer == "y\r" { Ok(String::new()) } else { shell.expect(DRAWN) }
+        };
+        ensure!(enter("SELECT 1;\r\r")?.contains("nothing was changed") && count()?.is_empty());
+        tunnel.hold_at("name 1500", || enter("y\r"))?;
+        shell.type_in("\x03")?;
+        let said = plain(&shell.expect("interrupted")?);
+        let counted = said.split("stopped: ").nth(1).and_then(|it| it.split(' ').nth(1));
+        let counted: usize = counted.unwrap_or(&said).parse()?;
+        ensure!(counted > 0 && (counted..2_000).contains(&count()?.len()), "{said}");
+        tunnel.release();
+        shell.expect(DRAWN)?;
+        place.run(statement)?;
+        assert_eq!(count()?.len(), 2_000);
+    }
+    shell.type_in("\x04")?;
+    shell.finish()?;
+    place.finish()
+}
+
+/// Each step is a statement, texts that the shell must print, and the rows of a query afterwards.
+/// `T` and `U` stand for the two tables.
+const STEPS: [(&str, &[&str], &str, &[&str]); 12] = [
+    (
+        "UPDATE T SET tags += {9} WHERE day > 0 ALLOW FILTERING",
+        &["updated 2 rows", "skipped 1 row with a TTL"],
+        "SELECT c FROM T WHERE tags CONTAINS 9 ALLOW FILTERING",
+        &["1", "2"],
+    ),
+    (
+        "INSERT INTO U (day, c, owner) SELECT day, c, owner FROM T WHERE day < 3 ALLOW FILTERING",
+        &["copied 2 rows", "the new key lacks k,"],
+        "SELECT * FROM U",
+        &["1 | 1 | ann", "2 | 2 | ann"],
+    ),
+    (
+        "INSERT INTO U SELECT day, c FROM T WHERE k = 2",
+        &["1 row had a TTL", "1 failed", "day belongs to the primary key"],
+        "SELECT day, c FROM U WHERE day = 3",
+        &["3 | 3"],
+    ),
+    (
+        "INSERT INTO U (day, c) SELECT k + 10, max(c) FROM T WHERE k = 1 GROUP BY k USING TTL 900",
+        &["copied 1 row"],
+        "SELECT day, c FROM U WHERE day = 11",
+        &["11 | 2"],
+    ),
+    (
+        "DELETE tags FROM T WHERE owner = 'bob' AND day = 3 ALLOW FILTERING",
+        &["updated 1 row"],
+        "SELECT c FROM T WHERE tags CONTAINS 3 ALLOW FILTERING",
+        &[],
+    ),
+    (
+        "INSERT INTO U SELECT day, c FROM T WHERE k = 2 AND c = 3",
+        &["1 row had a TTL"],
+        "SELECT c FROM U WHERE day = 3",
+        &["3"],
+    ),
+    (
+        "UPDATE T USING TTL 0 SET day = 0 ALLOW FILTERING",
+        &["updated 4 rows", "skipped 1 row with only static values"],
+        "SELECT c FROM T WHERE day = 0 ALLOW FILTERING",
+        &["1", "2", "3", "4"],
+    ),
+    (
+        "UPDATE T SET log = ? WHERE k = 1 AND c = 1 ALLOW FILTERING",
+        &["cannot write the row (1, 1)", "stopped: updated 0 rows"],
+        "SELECT log FROM T WHERE k = 1 AND c = 1",
+        &["null"],
+    ),
+    (
+        "DELETE FROM T WHERE day = 0",
+        &["ALLOW FILTERING"],
+        "SELECT c FROM T WHERE k = 1",
+        &["1", "2"],
+    ),
+    (
+        "DELETE FROM T WHERE owner = 'ann' ALLOW FILTERING",
+        &["deleted 2 rows", "the static columns keep their values"],
+        "SELECT c, owner FROM T WHERE k = 1",
+        &["null | ann"],
+    ),
+    (
+        "DELETE FROM U WHERE c >= 2 /* ; */ allow filtering",
+        &["deleted 3 rows"],
+        "SELECT day FROM U",
+        &["1"],
+    ),
+    ("DELETE FROM U WHERE c = 7 ALLOW FILTERING", &["deleted 0 rows"], "SELECT day FROM U", &["1"]),
+];
+
+#[test]
+fn each_mode_changes_the_rows_that_match_and_reports_the_others() -> Result<()> {
+    let place = Place::single("bulk-modes", &[])?;
+    for mode in MODES {
+        let named = |text: &str| {
+            let text = text.replace(" T ", &format!(" app.t_{mode} "));
+            format!("{text} ").replace(" U ", &format!(" app.u_{mode} "))
+        };
+        place.run(&named(&format!(
+            "CREATE TABLE T (k int, c int, day int, tags set<int>, log list<int>, owner text \
+             STATIC, PRIMARY KEY (k, c)) WITH conflict = '{mode}';
+             CREATE INDEX ON T (day);
+             CREATE TABLE U (day int, c int, owner text, PRIMARY KEY (day, c)) \
+             WITH conflict = '{mode}';
+             INSERT INTO T (k, owner) VALUES (1, 'ann'), (2, 'bob'), (3, 'cat');
+             INSERT INTO T (k, c, day, tags) VALUES (1, 1, 1, {{1}}), (1, 2, 2, null), \
+             (2, 4, null, null);
+             INSERT INTO T (k, c, day, tags) VALUES (2, 3, 3, {{3}}) USING TTL 900"
+        )))?;
+        for (statement, texts, select, rows) in STEPS {
+            let said = place.outcome(&named(statement))?.stderr;
+            ensure!(texts.iter().all(|text| said.contains(text)), "{mode}: {statement}: {said}");
+            assert_eq!(place.rows(&named(select))?, rows, "{mode}: {statement}");
+        }
+    }
+    place.finish()
+}
+
+#[test]
+fn default_ttls_static_siblings_and_refused_rows_are_not_overlooked() -> Result<()> {
+    let columns = "(k int, c int, v int, w int, s int STATIC, PRIMARY KEY (k, c))";
+    let t = format!("CREATE TABLE app.t {columns} WITH default_time_to_live = 900");
+    let place = Place::single("bulk-details", &[&t, &format!("CREATE TABLE app.u {columns}")])?;
+    place.run("INSERT INTO app.t (k, c, v, w) VALUES (1, 1, 1, 1) USING TTL 0")?;
+    place.run("UPDATE app.t SET v = 2 ALLOW FILTERING")?;
+    assert_eq!(place.rows("SELECT v, ttl(v) FROM app.t")?, ["2 | null"]);
+    for (statement, wanted) in [
+        ("INSERT INTO t (k, s) VALUES (1, 1)", ""),
+        ("INSERT INTO t (k, s) VALUES (1, 2)", ""),
+        ("DELETE FROM t WHERE s = 2 ALLOW FILTERING", "1 row whose siblings differ"),
+        ("INSERT INTO u SELECT * FROM t WHERE k = 1", "static columns have siblings in 1 "),
+        ("INSERT INTO u SELECT * FROM t", "1 row had a TTL"),
+        ("INSERT INTO u SELECT * FROM t USING TTL 5", "already present keep their TTL"),
+        ("INSERT INTO u (k, c, v) SELECT k, c, w FROM t", "left siblings in 1 row"),
+    ] {
+        let said = place.run(&format!("USE app; {statement}"))?;
+        ensure!(said.contains(wanted), "{statement}: {said}");
+    }
+    // A condition with both values of the first row exceeds the size of a request.
+    place.run(&create("big", "lww"))?;
+    let mut client = place.cluster.nodes()[0].client()?;
+    for (c, column, bytes) in [(1, "name", 9 << 20), (1, "v", 9 << 20), (2, "v", 1)] {
+        let value = "x".repeat(bytes);
+        client.run(&format!("UPDATE app.big SET {column} = '{value}' WHERE k = 1 AND c = {c}"))?;
+    }
+    let said = place.fail("DELETE FROM app.big ALLOW FILTERING")?;
+    ensure!(
+        said.contains("cannot write the row (1, 1)") && said.contains("deleted 1 row"),
+        "{said}"
+    );
+    place.finish()
+}
+
+#[test]
+fn statements_that_are_not_safe_to_repeat_are_refused() -> Result<()> {
+    let tables = [
+        "CREATE TABLE app.t (k int, c int, n int, l list<int>, s int STATIC, PRIMARY KEY (k, c))",
+        "CREATE TABLE app.u (id uuid PRIMARY KEY, n float, ids set<uuid>)",
+        "CREATE TABLE app.hits (k int PRIMARY KEY, n counter)",
+    ];
+    let place = Place::single("bulk-refused", &tables)?;
+    for (statement, reason) in [
+        ("UPDATE t SET n = n + 1 ALLOW FILTERING", "safe to repeat"),
+        ("UPDATE t SET l = [1] + l ALLOW FILTERING", "safe to repeat"),
+        ("UPDATE t SET l += [1] ALLOW FILTERING", "safe to repeat"),
+        ("DELETE l[0] FROM t ALLOW FILTERING", "safe to repeat"),
+        ("UPDATE t SET l[0] = null ALLOW FILTERING", "safe to repeat"),
+        ("UPDATE u SET ids += {uuid()} ALLOW FILTERING", "safe to repeat"),
+        ("UPDATE t SET s = 1 ALLOW FILTERING", "s is static"),
+        ("UPDATE t SET x = 1 ALLOW FILTERING", "no column x"),
+        ("UPDATE t SET n = 1 WHERE n = 2 IF n = 2 ALLOW FILTERING", "expected ALLOW FILTERING"),
+        ("DELETE FROM hits ALLOW FILTERING", "has counters"),
+        ("INSERT INTO hits (k) SELECT k FROM t", "has counters"),
+        ("INSERT INTO t SELECT * FROM app.t", "its own writes"),
+        ("INSERT INTO u (id) SELECT uuid() FROM t", "a second run would add"),
+        ("INSERT INTO u (id) SELECT now() FROM t", "a second run would add"),
+        ("INSERT INTO t (k, c) SELECT 1, n FROM u", "c has type int, but n has type float"),
+        ("INSERT INTO t (k, c) SELECT * FROM u", "matched by name"),
+        ("INSERT INTO t (k, c) SELECT 1 FROM u", "names 2 columns"),
+        ("INSERT INTO t (k) SELECT 1 FROM u", "must write the key column c"),
+    ] {
+        let said = place.fail(&format!("USE app; {statement}"))?;
+        ensure!(said.contains(reason), "{statement}: {said}");
+    }
+    place.finish()
+}
+
+/// The versions of a row also straddle pages. `make prove-copy` runs this with a million rows.
+#[test]
+fn siblings_are_counted_and_rates_are_compared() -> Result<()> {
+    let rows = row_count()?;
+    let tables = [("t", "siblings"), ("piped", "lww"), ("filed", "lww"), ("again", "siblings")];
+    let tables = tables.map(|(table, mode)| create(table, mode));
+    let place = Place::new("bulk-rates", &tables.each_ref().map(String::as_str))?;
+    place.write("source.csv", &siblings(rows))?;
+    place.run(&format!("COPY app.t {COLUMNS} FROM 'source.csv'"))?;
+    let timed = |statement: &str, wanted: &[String]| {
+        let said = place.run(statement)?;
+        ensure!(wanted.iter().all(|text| said.contains(text)), "{statement}: {said}");
+        eprintln!("{statement}: {}", said.lines().last().unwrap_or_default());
+        Ok(())
+    };
+    timed("COPY app.t TO 't.csv' WITH VERSIONS = 'newest'", &[])?;
+    timed("COPY app.filed FROM 't.csv'", &[])?;
+    let copied = [format!("copied {rows} rows"), format!("{} rows had siblings", rows / 10)];
+    timed("INSERT INTO app.piped SELECT * FROM app.t", &copied)?;
+    ensure_same(&place.content("piped")?, &place.content("filed")?)?;
+    let first = "INSERT INTO app.again SELECT * FROM app.piped LIMIT 100";
+    timed(first, &[])?;
+    timed(first, &["100 already present".to_owned()])?;
+    let skipped = format!("skipped {} rows whose siblings differ", rows / 10);
+    let deleted = [format!("deleted {} rows", rows / 10), skipped];
+    timed("DELETE FROM app.t WHERE c < 2 AND v = 'version 0' ALLOW FILTERING", &deleted)?;
+    let updated = [format!("updated {} rows", rows / 5)];
+    timed("UPDATE app.piped SET v = 'old' WHERE c < 2 ALLOW FILTERING", &updated)?;
+    let seconds = (rows / 100_000).max(1).to_string();
+    let keys = (rows / 10).to_string();
+    let bench = ["bench", &place.host, "--workload", "cas", "--seconds", &seconds, "--keys", &keys];
+    eprintln!("{}", commands::succeed(&bench)?);
+    place.finish()
+}
