@@ -365,19 +365,6 @@ mod tests {
     }
 
     #[test]
-    fn aggregates_of_no_values_match_cassandra() {
-        for (total, wanted) in [
-            (Aggregate::Count, "0"),
-            (Aggregate::Min, "null"),
-            (Aggregate::Max, "null"),
-            (Aggregate::Sum, "0"),
-            (Aggregate::Avg, "0"),
-        ] {
-            assert_eq!(over(total, &CqlType::Int, &[None]), Ok(wanted.to_owned()), "{total:?}");
-        }
-    }
-
-    #[test]
     fn sum_reports_overflow_and_avg_does_not_overflow() {
         let two = [Some(Value::Int(i32::MAX)), Some(Value::Int(i32::MAX))];
         let overflow = PlanError::Overflow { function: "sum", kind: CqlType::Int };

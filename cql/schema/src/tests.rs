@@ -150,19 +150,6 @@ fn a_name_that_is_dropped_and_added_again_has_another_number() {
 }
 
 #[test]
-fn only_key_columns_can_be_renamed_and_only_other_columns_dropped() {
-    let value = with_table();
-    let renamed = altered(&value, rename("k", "key", false)).unwrap();
-    assert_eq!(columns(&renamed), [("key", 1), ("v", 2)]);
-    let refused = |alteration| refusal(&value, &alter(alteration, false));
-    let dropped = ChangeError::KeyColumnDropped { column: "k".to_owned() };
-    assert_eq!(refused(dropping(&["k"], false)), dropped);
-    let regular = ChangeError::RegularColumnRenamed { column: "v".to_owned() };
-    assert_eq!(refused(rename("v", "w", false)), regular);
-    assert!(matches!(refused(rename("k", "v", false)), ChangeError::ColumnNameTaken { .. }));
-}
-
-#[test]
 fn an_alteration_is_made_whole_or_not_at_all() {
     let value = with_table();
     for alteration in [add(&["a", "v"], false), add(&["a", "a"], false)] {

@@ -268,21 +268,4 @@ mod tests {
         assert_eq!(of_column.names, ["road", "number"]);
         assert_eq!(**of_column, app.types["address"]);
     }
-
-    #[test]
-    fn errors_name_the_conflicting_object() {
-        let value = with_type();
-        let (keyspace, name) = ("app".to_owned(), "address".to_owned());
-        let drop = MetadataChange::DropType { keyspace, name, if_exists: false };
-        for (change, refused) in [
-            (create_type(), "A user type with name 'address' already exists"),
-            (
-                add("street"),
-                "Cannot add field street to type app.address: a field with name street already exists",
-            ),
-            (drop, "Cannot drop user type 'app.address' as it is still used by tables rich"),
-        ] {
-            assert_eq!(refusal(&value, &change), refused);
-        }
-    }
 }

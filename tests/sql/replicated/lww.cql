@@ -98,7 +98,14 @@ SELECT l FROM bags WHERE k = 4;
 --> [x]
 UPDATE bags SET l[1] = 'y' WHERE k = 4;
 --! 2200 out of bound
-UPDATE bags SET l = [] WHERE k = 4;
+UPDATE bags SET l = ['a', 'b', 'c', 'b'] WHERE k = 4;
+UPDATE bags SET l[0] = 'x', l[3] = null WHERE k = 4;
+UPDATE bags SET l = l - ['b', 'z'], l = l + ['d'], s = {'e'} WHERE k = 4;
+SELECT l, s FROM bags WHERE k = 4;
+--> [x, c, d] | {e}
+DELETE l[-1] FROM bags WHERE k = 4;
+--! 2200 List index -1 out of bound, list has size 3
+UPDATE bags SET l = [], s = null WHERE k = 4;
 SELECT l FROM bags WHERE k = 4;
 -->
 

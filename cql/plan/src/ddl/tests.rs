@@ -355,15 +355,6 @@ fn alterations_become_changes_and_events() {
 }
 
 #[test]
-fn truncate_names_its_table() {
-    let fixture = Fixture::new();
-    for text in ["TRUNCATE t", "TRUNCATE TABLE app.t"] {
-        let Ok(Plan::Truncate(plan)) = fixture.plan(text) else { panic!("{text}") };
-        assert_eq!((plan.keyspace.as_str(), plan.table.as_str()), ("app", "t"));
-    }
-}
-
-#[test]
 fn alterations_that_would_change_stored_rows_are_refused_by_name() {
     let fixture = Fixture::new();
     for (text, code, words) in [

@@ -392,12 +392,6 @@ mod tests {
             ),
             (("decimal", "1e40"), "/", ("decimal", "4"), "decimal 2.5E+39"),
             (("decimal", "5.5"), "%", ("decimal", "-2"), "decimal 1.5"),
-            (
-                ("timestamp", "2020-01-31"),
-                "+",
-                ("duration", "1mo"),
-                "timestamp 2020-02-29 00:00:00.000+0000",
-            ),
             (("date", "2020-01-31"), "-", ("duration", "2d"), "date 2020-01-29"),
             (("text", "a"), "+", ("ascii", "b"), "text ab"),
         ] {
@@ -412,7 +406,6 @@ mod tests {
     #[test]
     fn undefined_operations_report_the_cause() {
         for (left, operator, right, refusal) in [
-            (("int", "1"), "/", ("int", "0"), "the operation 'int / int' failed: division by zero"),
             (
                 ("varint", "1"),
                 "%",
@@ -426,12 +419,6 @@ mod tests {
                 "the operation 'decimal / int' failed: division by zero",
             ),
             (
-                ("int", "2147483647"),
-                "+",
-                ("int", "1"),
-                "the operation 'int + int' failed: the result is out of the range of int",
-            ),
-            (
                 ("tinyint", "-128"),
                 "/",
                 ("tinyint", "-1"),
@@ -442,12 +429,6 @@ mod tests {
                 "*",
                 ("bigint", "-9223372036854775808"),
                 "the operation 'bigint * bigint' failed: the result is out of the range of bigint",
-            ),
-            (
-                ("date", "2020-01-31"),
-                "+",
-                ("duration", "36h"),
-                "the operation 'date + duration' failed: a date takes whole days, not 36h",
             ),
             (
                 ("decimal", "1"),

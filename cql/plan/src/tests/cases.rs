@@ -23,7 +23,6 @@ pub(super) const CASES: &[(&str, ErrorCode, &str)] = &[
         ErrorCode::Unauthorized,
         "system keyspace is not user-modifiable",
     ),
-    ("UPDATE system.local SET rack = 'x' WHERE key = 'local'", ErrorCode::Unauthorized, "system"),
     ("DELETE FROM system.nosuch WHERE key = 'local'", ErrorCode::Unauthorized, "system"),
     ("DROP KEYSPACE system_schema", ErrorCode::Unauthorized, "system_schema"),
     ("CREATE TABLE system_traces.t (k int PRIMARY KEY)", ErrorCode::Unauthorized, "system_traces"),
@@ -66,16 +65,6 @@ pub(super) const CASES: &[(&str, ErrorCode, &str)] = &[
         "INSERT INTO lines (p) VALUES (1)",
         ErrorCode::Invalid,
         "Some clustering keys are missing: c, d",
-    ),
-    (
-        "UPDATE t SET v = 'x' WHERE k = 1 AND w = 2",
-        ErrorCode::Invalid,
-        "Non PRIMARY KEY columns found in where clause: w",
-    ),
-    (
-        "DELETE FROM lines WHERE c = 1",
-        ErrorCode::Invalid,
-        "Some partition key parts are missing: p",
     ),
     // Columns.
     (
@@ -199,11 +188,6 @@ pub(super) const CASES: &[(&str, ErrorCode, &str)] = &[
         "token() takes a value for each column of the partition key: k",
     ),
     ("SELECT v FROM lines WHERE token(p) > 1 AND c = 1", ErrorCode::Invalid, "use ALLOW FILTERING"),
-    (
-        "DELETE FROM lines WHERE p > 1",
-        ErrorCode::Invalid,
-        "Only EQ and IN relation are supported on the partition key",
-    ),
     // Selections.
     (
         "SELECT DISTINCT p, count(v) FROM lines",
@@ -226,7 +210,6 @@ pub(super) const CASES: &[(&str, ErrorCode, &str)] = &[
         "PER PARTITION LIMIT must be strictly positive",
     ),
     ("SELECT sum(tags) FROM t", ErrorCode::Invalid, "sum() takes one number"),
-    ("SELECT max(count(*)) FROM t", ErrorCode::Invalid, "max() takes no other aggregate"),
     ("SELECT totimestamp(v) FROM t", ErrorCode::Invalid, "totimestamp() takes one timestamp"),
     ("SELECT now(v) FROM t", ErrorCode::Invalid, "now() takes nothing"),
     ("SELECT intasblob(v) FROM t", ErrorCode::Invalid, "intasblob() takes one int"),

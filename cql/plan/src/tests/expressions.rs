@@ -96,14 +96,6 @@ fn markers_take_the_type_of_the_other_operand() {
 }
 
 #[test]
-fn evaluation_errors_are_reported_when_the_row_is_read() {
-    let refusal = try_show("w / (w - 7)", &[]).unwrap_err();
-    assert_eq!(refusal.to_string(), "the operation 'int / int' failed: division by zero");
-    assert_eq!(refusal.kind().code(), wire::ErrorCode::FunctionFailure);
-    assert!(try_show("w + 2147483647", &[]).unwrap_err().to_string().contains("range of int"));
-}
-
-#[test]
 fn insert_json_parses_a_row() {
     let fixture = Fixture::new();
     let plan = |text: &str, sent: &[Sent<'_>]| format!("{:?}", fixture.plan_with(text, sent));

@@ -4,10 +4,10 @@ use bytes::Bytes;
 use proptest::prelude::*;
 use repair::cells::{ListEnd, Ranges, Row, WriteStamp, list_path};
 use repair::version::Expiry;
-use schema::{ReplicaMutation, RowChange, RowCopy};
+use schema::{ReplicaMutation, RowChange};
 
 use crate::fixture::{Fixture, NOW_US, Sent, changes_of, one_write};
-use crate::{BindContext, ChangesRead, Plan, PlanError};
+use crate::{BindContext, Plan, PlanError};
 
 /// The stamp of a statement without an explicit timestamp.
 const STAMP: WriteStamp = WriteStamp { timestamp: NOW_US + 1, operation: 0x0ABC_0000_0000_1234 };
@@ -213,56 +213,6 @@ fn elements_are_added_and_removed_individually() {
     let shown: Vec<_> =
         row.elements(column("l"), 0).filter_map(|(_, cell)| cell.value.clone()).collect();
     assert_eq!(shown, ["a", "b", "p", "q"]);
-}
-
-/// A row of `bags` with this list.
-fn stored(fixture: &Fixture, list: &[&'static str]) -> Row {
-    let mut row = Row::default();
-    for (index, element) in (0..).zip(list) {
-        let path = list_path(at(9), index, ListEnd::Back);
-        let element = Some(Bytes::from_static(element.as_bytes()));
-        row.set_element(id(fixture, "bags", "l"), path, at(9), Expiry::Never, element);
-    }
-    row
-}
-
-/// Returns the list that results from applying a statement to the list `before`.
-fn list_after(text: &str, before: &[&'static str]) -> Result<Vec<Bytes>, PlanError> {
-    let fixture = fixture();
-    let Ok(Plan::Write(plan)) = fixture.plan(text) else { panic!("{text}") };
-    let mut changes = plan.changes;
-    let before = stored(&fixture, before);
-    let read = changes.next_read();
-    assert!(matches!(read, Some(ChangesRead::Row { .. })), "{read:?}");
-    changes.on_row(&RowCopy::Cells(before.clone()))?;
-    assert!(changes.next_read().is_none());
-    let [write] = &changes.finish().writes[..] else { panic!("{text}") };
-    let [RowChange { change: ReplicaMutation::Cells { operand, .. }, .. }] = &write.changes[..]
-    else {
-        panic!("{text}")
-    };
-    let mut row = Row::decode(operand).unwrap();
-    row.merge(&before);
-    let list = id(&fixture, "bags", "l");
-    Ok(row.elements(list, NOW_US).filter_map(|(_, cell)| cell.value.clone()).collect())
-}
-
-#[test]
-fn list_updates_by_index_or_value_read_first() {
-    let list = ["a", "b", "c", "b"];
-    let after = |text| list_after(text, &list).unwrap();
-    assert_eq!(after("UPDATE bags SET l[1] = 'x' WHERE k = 1"), ["a", "x", "c", "b"]);
-    assert_eq!(after("UPDATE bags SET l[0] = 'x', l[3] = null WHERE k = 1"), ["x", "b", "c"]);
-    assert_eq!(after("DELETE l[2] FROM bags WHERE k = 1"), ["a", "b", "b"]);
-    assert_eq!(after("UPDATE bags SET l = l - ['b', 'z'] WHERE k = 1"), ["a", "c"]);
-    let added = "UPDATE bags SET l = l - ['b'], l = l + ['d'], v = 'x' WHERE k = 1";
-    assert_eq!(after(added), ["a", "c", "d"]);
-    for (place, text) in
-        [(4, "UPDATE bags SET l[4] = 'x' WHERE k = 1"), (-1, "DELETE l[-1] FROM bags WHERE k = 1")]
-    {
-        let refusal = list_after(text, &list);
-        assert_eq!(refusal, Err(PlanError::ListIndex { index: place, len: 4 }));
-    }
 }
 
 type Comparison = fn(i32, i32) -> bool;

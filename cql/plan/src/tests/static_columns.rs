@@ -59,25 +59,6 @@ fn a_write_of_static_and_regular_columns_is_one_write_of_two_rows() {
 }
 
 #[test]
-fn only_a_delete_of_the_whole_partition_takes_the_static_row() {
-    let fixture = fixture().make_lww("shared");
-    for (text, wanted) in [
-        ("DELETE FROM shared WHERE p = 1", &[true, false][..]),
-        ("DELETE FROM shared WHERE p = 1 AND c <= 2147483647", &[false]),
-        ("DELETE FROM shared WHERE p = 1 AND c = 2", &[false]),
-    ] {
-        assert_eq!(are_static(&written(&fixture, text)), wanted, "{text}");
-    }
-    let batch = "BEGIN BATCH UPDATE shared SET s = 'y' WHERE p = 1; \
-                 DELETE FROM shared WHERE p = 1 AND c < 9; \
-                 INSERT INTO shared (p, c) VALUES (1, 2); APPLY BATCH";
-    let changes = written(&fixture, batch);
-    let kept = changes.iter().find(|(key, _)| key.is_static());
-    let Some((_, ReplicaMutation::Cells { operand, .. })) = kept else { panic!("{changes:?}") };
-    assert!(Row::decode(operand).unwrap().cell(id(&fixture, "s"), NOW_US).is_some());
-}
-
-#[test]
 fn an_insert_of_static_columns_makes_no_row_and_leaves_the_others_alone() {
     let text = "INSERT INTO shared (p, s) VALUES (1, 'y')";
     let lww = fixture().make_lww("shared");

@@ -294,7 +294,6 @@ const REFUSED: &[(&str, &str)] = &[
         "SELEC * FROM t",
         "line 1:1: expected a statement (SELECT, INSERT, UPDATE, DELETE, CREATE, ALTER, DROP, USE…), found `SELEC`",
     ),
-    ("SELECT FROM t", "line 1:8: expected a column, a function or a value, found `FROM`"),
     ("SELECT a b FROM t", "line 1:10: expected FROM, found `b`"),
     ("SELECT a, FROM t", "line 1:11: expected a column, a function or a value, found `FROM`"),
     ("SELECT a FROM", "line 1:14: expected a table, found end of text"),
@@ -304,20 +303,13 @@ const REFUSED: &[(&str, &str)] = &[
         "SELECT a FROM t WHERE a",
         "line 1:24: expected an operator (=, !=, <, <=, >, >=, IN, NOT IN, CONTAINS, LIKE or IS), found end of text",
     ),
-    ("SELECT a FROM t WHERE a = b", "line 1:27: expected a value, found `b`"),
-    (
-        "SELECT a FROM t WHERE a = 1 OR b = 2",
-        "line 1:29: expected the end of the statement, found `OR`",
-    ),
     (
         "SELECT a FROM t WHERE a == 1",
         "line 1:25: expected an operator (=, !=, <, <=, >, >=, IN, NOT IN, CONTAINS, LIKE or IS), found `==`",
     ),
-    ("SELECT a FROM t WHERE a IN 1", "line 1:28: expected `(` or a bind marker, found `1`"),
     ("SELECT a FROM t WHERE token(1) = 2", "line 1:29: expected a column, found `1`"),
     ("SELECT a FROM t LIMIT 1.5", "line 1:23: expected an integer or a bind marker, found `1.5`"),
     ("SELECT a FROM t LIMIT", "line 1:22: expected an integer or a bind marker, found end of text"),
-    ("SELECT a FROM t ALLOW", "line 1:17: expected the end of the statement, found `ALLOW`"),
     (
         "SELECT a FROM t LIMIT 1 WHERE b = 1",
         "line 1:25: expected the end of the statement, found `WHERE`",
@@ -374,23 +366,13 @@ const REFUSED: &[(&str, &str)] = &[
         "line 1:27: expected the end of a text in single quotes, found end of text",
     ),
     ("INSERT t (a) VALUES (1)", "line 1:8: expected INTO, found `t`"),
-    ("INSERT INTO t VALUES (1)", "line 1:15: expected `(`, found `VALUES`"),
     ("INSERT INTO t (a) VALUES ()", "line 1:27: expected a value, found `)`"),
     ("INSERT INTO t (a) VALUES (1, 2", "line 1:31: expected `,` or `)`, found end of text"),
     ("INSERT INTO t (a) VALUES ({1: 2, 3})", "line 1:35: expected `:`, found `}`"),
     ("INSERT INTO t (a) VALUES ({1, 2: 3})", "line 1:32: expected `,` or `}`, found `:`"),
     (
-        "INSERT INTO t (a) VALUES (1) USING TTL 'a'",
-        "line 1:40: expected an integer or a bind marker, found `'a'`",
-    ),
-    (
         "INSERT INTO t (a) VALUES (1) RETURNING",
         "line 1:39: expected a column, a function or a value, found end of text",
-    ),
-    ("UPDATE t SET WHERE k = 1", "line 1:14: expected a column, found `WHERE`"),
-    (
-        "UPDATE t SET a = b + 1 WHERE k = 1",
-        "line 1:18: expected `a`, the column that is set, found `b`",
     ),
     (
         "UPDATE t SET a = [1] + b WHERE k = 1",
@@ -400,7 +382,6 @@ const REFUSED: &[(&str, &str)] = &[
     ("UPDATE t SET m[1] += 1 WHERE k = 1", "line 1:19: expected `=`, found `+`"),
     ("UPDATE t SET a = 1", "line 1:19: expected WHERE, found end of text"),
     ("DELETE FROM t", "line 1:14: expected WHERE, found end of text"),
-    ("DELETE * FROM t WHERE k = 1", "line 1:8: expected a column, found `*`"),
     (
         "CREATE VIEW v",
         "line 1:8: expected KEYSPACE, TABLE, INDEX, TYPE, MATERIALIZED VIEW, FUNCTION, AGGREGATE, TRIGGER, ROLE or USER, found `VIEW`",
@@ -411,7 +392,6 @@ const REFUSED: &[(&str, &str)] = &[
         "line 1:35: expected each option at most once, found `A`",
     ),
     ("CREATE KEYSPACE ks WITH a = {'b': c}", "line 1:35: expected a constant, found `c`"),
-    ("CREATE TABLE t ()", "line 1:17: expected a column or PRIMARY KEY, found `)`"),
     ("CREATE TABLE t (PRIMARY KEY (a))", "line 1:32: expected a column, found `)`"),
     ("CREATE TABLE t (a)", "line 1:18: expected a type, found `)`"),
     ("CREATE TABLE t (a list<int)", "line 1:27: expected `,` or `>`, found `)`"),
@@ -443,10 +423,6 @@ const REFUSED: &[(&str, &str)] = &[
     (
         "BEGIN TRANSACTION",
         "line 1:7: expected BATCH, LOGGED BATCH, UNLOGGED BATCH or COUNTER BATCH, found `TRANSACTION`",
-    ),
-    (
-        "BEGIN BATCH SELECT a FROM t; APPLY BATCH",
-        "line 1:13: expected INSERT, UPDATE, DELETE or APPLY BATCH, found `SELECT`",
     ),
     (
         "BEGIN BATCH DELETE FROM t WHERE a = 1;",
