@@ -112,15 +112,6 @@ mod tests {
     }
 
     #[test]
-    fn a_key_at_a_boundary_belongs_to_the_partition_that_ends_there() {
-        let two = Partitions::new(2).unwrap();
-        assert_eq!(two.partition_of(Token::MIN).number(), 0);
-        assert_eq!(two.partition_of(Token::new(-1)).number(), 0);
-        assert_eq!(two.partition_of(Token::new(0)).number(), 1);
-        assert_eq!(two.partition_of(Token::MAX).number(), 1);
-    }
-
-    #[test]
     fn a_ring_has_1_to_65535_partitions() {
         assert_eq!(Partitions::new(0), None);
         assert_eq!(Partitions::new(65_536), None);

@@ -482,41 +482,4 @@ mod tests {
         let ms = call("tounixtimestamp", &CqlType::Date, &before).unwrap();
         assert_eq!(ms, (-86_400_000_i64).to_be_bytes());
     }
-
-    #[test]
-    fn masks_return_the_type_of_their_argument() {
-        let fixture = Fixture::new();
-        let calls = Calls::of(&fixture.request());
-        let (null, kind) = Function::find("mask_null", &[CqlType::Inet]).unwrap().unwrap();
-        assert_eq!((null.call(&[Some(vec![1; 4])], &calls), kind), (Ok(None), CqlType::Inet));
-        let two = [CqlType::Text, CqlType::Text];
-        let (replace, kind) = Function::find("mask_replace", &two).unwrap().unwrap();
-        assert_eq!(kind, CqlType::Text);
-        let (secret, stars) = (Some(b"secret".to_vec()), Some(b"***".to_vec()));
-        assert_eq!(replace.call(&[secret.clone(), stars.clone()], &calls), Ok(stars.clone()));
-        assert_eq!(replace.call(&[None, stars.clone()], &calls), Ok(stars));
-        assert_eq!(replace.call(&[secret, None], &calls), Ok(None));
-        for (name, wrong) in [
-            ("mask_null", &[][..]),
-            ("mask_null", &two),
-            ("mask_replace", &two[..1]),
-            ("mask_replace", &[CqlType::Text, CqlType::Int]),
-        ] {
-            assert!(Function::find(name, wrong).is_err(), "{name} of {wrong:?}");
-        }
-    }
-
-    #[test]
-    fn blob_conversions_validate_their_bytes() {
-        assert_eq!(call("intasblob", &CqlType::Int, &[0, 0, 0, 1]), Some(vec![0, 0, 0, 1]));
-        assert_eq!(call("blob_as_int", &CqlType::Blob, &[0, 0, 0, 1]), Some(vec![0, 0, 0, 1]));
-        let (function, kind) = Function::find("blobasint", &[CqlType::Blob]).unwrap().unwrap();
-        assert_eq!(kind, CqlType::Int);
-        let fixture = Fixture::new();
-        let calls = Calls::of(&fixture.request());
-        assert!(function.call(&[Some(vec![1])], &calls).is_err());
-        assert_eq!(function.call(&[None], &calls), Ok(None));
-        assert_eq!(Function::find("blobasnothing", &[CqlType::Blob]), Ok(None));
-        assert!(Function::find("intasblob", &[CqlType::Text]).is_err());
-    }
 }

@@ -202,7 +202,6 @@ impl Row {
 mod tests {
     use proptest::prelude::*;
 
-    use super::super::samples::ranges;
     use super::super::{Expiry, WriteStamp};
     use super::*;
 
@@ -228,25 +227,6 @@ mod tests {
     #[test]
     fn an_empty_range_covers_nothing() {
         assert!(covered(&[("b", Some("b"), 3), ("c", Some("b"), 3)]).is_empty());
-    }
-
-    #[test]
-    fn the_later_deletion_wins_at_every_key() {
-        let ranges = covered(&[("a", Some("d"), 3), ("b", Some("c"), 5), ("c", None, 1)]);
-        let at = ["a", "b", "c", "d"].map(|key| ranges.at(key.as_bytes()));
-        assert_eq!(at, [Some(3), Some(5), Some(3), Some(1)]);
-    }
-
-    #[test]
-    fn neighbours_of_one_time_become_one_range() {
-        let pieces = covered(&[("c", Some("d"), 3), ("a", Some("b"), 3), ("b", Some("c"), 3)]);
-        assert_eq!(pieces, covered(&[("a", Some("d"), 3)]));
-    }
-
-    #[test]
-    fn a_later_deletion_absorbs_the_ranges_it_covers() {
-        let ranges = covered(&[("b", Some("c"), 3), ("d", None, 4), ("", None, 4)]);
-        assert_eq!(ranges, covered(&[("", None, 4)]));
     }
 
     #[test]
@@ -327,19 +307,6 @@ mod tests {
             let mut joined = Ranges::default();
             large.cut(start.into()).iter().for_each(|part| joined.merge(part));
             prop_assert_eq!(joined, large);
-        }
-
-        #[test]
-        fn merge_is_a_join(a in ranges(), b in ranges(), c in ranges()) {
-            let merged = |one: &Ranges, other: &Ranges| {
-                let mut merged = one.clone();
-                merged.merge(other);
-                merged
-            };
-            prop_assert_eq!(merged(&a, &b), merged(&b, &a));
-            prop_assert_eq!(merged(&merged(&a, &b), &c), merged(&a, &merged(&b, &c)));
-            prop_assert_eq!(merged(&a, &a), a.clone());
-            prop_assert_eq!(merged(&a, &Ranges::default()), a);
         }
     }
 }

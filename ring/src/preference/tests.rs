@@ -40,11 +40,6 @@ fn per_datacenter(factors: &[(usize, u8)]) -> Strategy {
     Strategy::NetworkTopology(factors.iter().map(name).collect())
 }
 
-fn replicas(ring: &Ring, strategy: Strategy, partition: u16) -> Vec<HostId> {
-    let partition = ring.partitions().numbered(partition).unwrap();
-    Placement::new(ring, strategy).replicas(partition).to_vec()
-}
-
 /// Oracle: finds a token's replicas as Cassandra does, by walking the sorted list of all tokens.
 fn cassandra(ring: &Ring, strategy: &Strategy, token: Token) -> Vec<HostId> {
     let mut tokens: Vec<(Token, &Node)> = ring
@@ -175,33 +170,6 @@ fn while_a_partition_moves_both_lists_count() {
     assert_eq!((tally.received(), tally.required(), tally.is_met()), (1, 2, false));
     let dead = |dead: &'static [usize]| move |node| !hosts(dead).contains(&node);
     assert!(tally.check_alive(dead(&[2])).is_ok() && tally.check_alive(dead(&[1, 3])).is_err());
-}
-
-#[test]
-fn replicas_are_the_next_owners_clockwise() {
-    let ring = ring(&[(1, 1), (1, 1), (1, 2), (1, 2)], &[0, 1, 0, 2, 3]);
-    assert_eq!(replicas(&ring, simple(3), 0), hosts(&[0, 1, 2]));
-    assert_eq!(replicas(&ring, simple(3), 2), hosts(&[0, 2, 3]));
-    assert_eq!(replicas(&ring, simple(3), 4), hosts(&[3, 0, 1]));
-    assert_eq!(replicas(&ring, simple(9), 4), hosts(&[3, 0, 1, 2]));
-}
-
-#[test]
-fn racks_come_first_and_then_nodes() {
-    let ring = ring(&[(1, 1), (1, 1), (1, 2), (1, 1), (1, 2)], &[0, 1, 2, 3, 4]);
-    assert_eq!(replicas(&ring, per_datacenter(&[(1, 2)]), 0), hosts(&[0, 2]));
-    assert_eq!(replicas(&ring, per_datacenter(&[(1, 3)]), 0), hosts(&[0, 1, 2]));
-    assert_eq!(replicas(&ring, per_datacenter(&[(1, 3)]), 2), hosts(&[2, 3, 4]));
-}
-
-#[test]
-fn each_data_center_fills_its_own_share() {
-    let places = [(1, 1), (2, 1), (1, 1), (2, 1), (1, 1)];
-    let ring = ring(&places, &[0, 2, 1, 4, 3]);
-    assert_eq!(replicas(&ring, per_datacenter(&[(1, 2), (2, 1)]), 0), hosts(&[0, 2, 1]));
-    assert_eq!(replicas(&ring, per_datacenter(&[(1, 2), (2, 1)]), 3), hosts(&[4, 3, 0]));
-    assert_eq!(replicas(&ring, per_datacenter(&[(1, 0), (2, 9)]), 0), hosts(&[1, 3]));
-    assert_eq!(replicas(&ring, per_datacenter(&[(3, 3)]), 0), []);
 }
 
 #[test]

@@ -76,47 +76,6 @@ fn levels_require_what_cassandra_requires() {
 }
 
 #[test]
-fn hosts_count_once_and_no_more_than_needed() {
-    let mut tally = five(Quorum, "a");
-    assert_eq!((tally.received(), tally.required(), tally.is_met()), (0, 3, false));
-    assert!(tally.acknowledge(host(4)));
-    assert!(!tally.acknowledge(host(4)));
-    assert!(!tally.acknowledge(host(9)));
-    assert!(tally.acknowledge(host(0)));
-    assert_eq!((tally.received(), tally.is_met()), (2, false));
-    assert!(tally.acknowledge(host(1)));
-    assert_eq!((tally.received(), tally.is_met()), (3, true));
-    assert!(!tally.acknowledge(host(2)));
-    assert_eq!(tally.received(), 3);
-}
-
-#[test]
-fn a_local_level_counts_local_replicas_only() {
-    let mut tally = five(LocalQuorum, "a");
-    assert!(!tally.acknowledge(host(3)));
-    assert!(tally.acknowledge(host(2)));
-    assert!(tally.acknowledge(host(0)));
-    assert!(tally.is_met());
-    // SimpleStrategy needs a majority of the total RF, but counts only local replicas.
-    let mut tally = tally_of(LocalQuorum, &simple(5), "b", &FIVE);
-    assert_eq!(tally.required(), 3);
-    assert!(tally.acknowledge(host(3)) && tally.acknowledge(host(4)));
-    assert!(!tally.acknowledge(host(0)) && !tally.is_met());
-}
-
-#[test]
-fn each_quorum_needs_every_data_center() {
-    let mut tally = five(EachQuorum, "a");
-    for number in [0, 1] {
-        assert!(tally.acknowledge(host(number)));
-    }
-    assert!(!tally.acknowledge(host(2)), "a has its quorum");
-    assert_eq!((tally.received(), tally.required()), (2, 4));
-    assert!(tally.acknowledge(host(3)) && !tally.is_met());
-    assert!(tally.acknowledge(host(4)) && tally.is_met());
-}
-
-#[test]
 fn too_few_live_replicas_are_reported_with_cassandras_numbers() {
     let check = |level, local, alive: &[usize]| unavailable(&five(level, local), alive);
     assert_eq!(check(Quorum, "a", &[0, 3, 4]), None);

@@ -150,6 +150,7 @@ fn functions_that_do_not_fit_are_refused() {
         ("other.now()", "timeuuid"),
         ("blobAsInt('text')", "int"),
         ("blobAsInt(0x00)", "int"),
+        ("blobAsNothing(0x00)", "blob"),
         ("totimestamp(1, 2)", "timestamp"),
         ("max(0x00)", "blob"),
         ("mask_replace(0x00, 1)", "blob"),

@@ -2,7 +2,7 @@
 
 use proptest::prelude::*;
 
-use super::walks::{Row, Stored, Which, line, model, which};
+use super::walks::{Row, Stored, Which, limit_clauses, line, model, which};
 use crate::fixture::{hex, shown, small};
 use crate::{BindContext, PlanError, SealError};
 
@@ -30,21 +30,14 @@ impl Query {
             By::Line => "p, c",
             By::Row => "p, c, d",
         };
-        let limit = |words: &str, limit: Option<u32>| {
-            limit.map(|limit| format!(" {words} {limit}")).unwrap_or_default()
-        };
+        let limits = limit_clauses(self.per_partition, self.limit);
         let from = self.which.relations();
         let what = if self.is_distinct {
             "DISTINCT p, count(*)"
         } else {
             "p, c, count(*), sum(c), min(d), max(v), v"
         };
-        [
-            format!("SELECT {what} FROM lines{from} GROUP BY {by}{}", self.which.order()),
-            limit("PER PARTITION LIMIT", self.per_partition),
-            limit("LIMIT", self.limit),
-        ]
-        .concat()
+        format!("SELECT {what} FROM lines{from} GROUP BY {by}{}{limits}", self.which.order())
     }
 
     fn answer(&self, rows: &[Row]) -> Vec<String> {

@@ -3,12 +3,11 @@
 use std::num::NonZeroU32;
 
 use bytes::Bytes;
-use proptest::prelude::*;
 use repair::version::Expiry;
 use schema::{KeyRange, Order, RowCopy};
 
 use super::walks::Stored;
-use crate::fixture::{Fixture, NOW_US, hex, one_write, row, shown, small, values, version};
+use crate::fixture::{Fixture, NOW_US, hex, one_write, row, shown, values, version};
 use crate::{
     BindContext, DamagedKey, Guardrail, Guardrails, Page, PageOp, Plan, PlanError,
     ReadPartitionPlan, SealError,
@@ -84,19 +83,6 @@ fn an_in_reads_its_first_partition_alone_while_that_fills_the_limit() {
 
 fn texts(page: &Page) -> Vec<String> {
     shown(page.columns(), |out| page.write(out).unwrap()).texts()
-}
-
-proptest! {
-    #![proptest_config(ProptestConfig::with_cases(64))]
-
-    #[test]
-    fn count_reads_to_the_end_and_has_one_page(
-        versions in prop::collection::vec(0..5_usize, 0..12), size in small(), round_max in 1..6_usize,
-    ) {
-        let stored = Stored::partition(&versions);
-        let (pages, _) = stored.pages("SELECT count(*) FROM lines WHERE p = 1 LIMIT 3", size, round_max);
-        prop_assert_eq!(pages, [[versions.iter().sum::<usize>().to_string()]]);
-    }
 }
 
 #[test]

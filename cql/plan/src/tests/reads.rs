@@ -87,8 +87,8 @@ fn masks_keep_the_type_of_the_masked_column() {
     let marked = fixture.prepare("SELECT mask_replace(writetime(v), ?) FROM t WHERE k = 1");
     let wanted = [("[selection]".to_owned(), CqlType::Bigint)];
     assert_eq!(specs(marked.unwrap().markers()), wanted);
-    for wrong in ["mask_replace(w, 'x')", "mask_replace(w, v)", "mask_replace(w)", "mask_null()"] {
-        let refused = fixture.prepare(&format!("SELECT {wrong} FROM t WHERE k = 1"));
+    for wrong in ["replace(w, 'x')", "replace(w, v)", "replace(w)", "null()", "null(v, v)"] {
+        let refused = fixture.prepare(&format!("SELECT mask_{wrong} FROM t WHERE k = 1"));
         assert!(refused.is_err(), "{wrong}: {refused:?}");
     }
 }

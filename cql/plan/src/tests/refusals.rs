@@ -77,30 +77,6 @@ fn named_values_go_to_the_markers_of_their_names() {
 }
 
 #[test]
-fn invalid_bytes_for_a_type_are_refused() {
-    let fixture = Fixture::new();
-    let wrong: &[(&str, &[u8])] = &[
-        ("int", &[0; 3]),
-        ("bigint", &[0; 4]),
-        ("boolean", &[2]),
-        ("text", &[0xff]),
-        ("uuid", &[0; 15]),
-        ("timestamp", &[0; 9]),
-        ("tags", &[0, 0, 0, 1, 0, 0, 0, 2, b'a']),
-        ("tags", &[0xff; 4]),
-        ("tags", &[0, 0, 0, 1, 0, 0, 0, 1, 0xff]),
-    ];
-    for (column, bytes) in wrong {
-        let text = format!("INSERT INTO things (id, {column}) VALUES ('x', ?)");
-        let refusal = fixture.plan_with(&text, &[Sent::Bytes(bytes)]).unwrap_err();
-        assert!(
-            matches!(&refusal, PlanError::Value { name, .. } if name == column),
-            "{column} {bytes:?}: {refusal:?}"
-        );
-    }
-}
-
-#[test]
 fn the_empty_value_is_refused_as_a_key_limit_or_token() {
     let refusal = |text| Fixture::new().plan_with(text, &[Sent::Bytes(&[])]).unwrap_err();
     assert_eq!(refusal("INSERT INTO t (k) VALUES (?)"), PlanError::EmptyKey);

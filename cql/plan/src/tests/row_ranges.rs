@@ -1,9 +1,10 @@
 //! Tests which rows a WHERE clause selects.
 
 use proptest::prelude::*;
+use schema::KeyRange;
 use types::Order;
 
-use crate::fixture::{Fixture, changes_of, one_write};
+use crate::fixture::{Fixture, Sent, changes_of, one_write, specs};
 use crate::{Plan, ReadPartitionPlan};
 
 fn row_range(fixture: &Fixture, text: &str) -> ReadPartitionPlan {
@@ -11,6 +12,24 @@ fn row_range(fixture: &Fixture, text: &str) -> ReadPartitionPlan {
         Ok(Plan::ReadPartition(plan)) => *plan,
         other => panic!("{text}: {other:?}"),
     }
+}
+
+/// Returns the key ranges that a SELECT reads from an empty table.
+fn ranges_of(plan: Plan) -> Vec<KeyRange> {
+    let mut page = match plan {
+        Plan::ReadPartition(plan) => plan.page,
+        Plan::ReadRow(plan) => {
+            let key = plan.key.as_bytes();
+            return vec![KeyRange::between(key.clone(), [key.as_ref(), &[0]].concat())];
+        }
+        other => panic!("{other:?}"),
+    };
+    let mut ranges = Vec::new();
+    while let Some(round) = page.next_round() {
+        ranges.push(round.range);
+        page.on_rows(Vec::new(), None).unwrap();
+    }
+    ranges
 }
 
 #[test]
@@ -71,99 +90,8 @@ fn an_empty_range_is_read_without_contacting_replicas() {
     assert!(changes_of(removal).writes.is_empty());
 }
 
-/// A relation on an `int`.
-#[derive(Debug, Clone, Copy)]
-enum Relation {
-    Equal(i32),
-    Bounds(Option<(bool, i32)>, Option<(bool, i32)>),
-}
-
-impl Relation {
-    fn holds(self, value: i32) -> bool {
-        match self {
-            Self::Equal(wanted) => value == wanted,
-            Self::Bounds(lower, upper) => {
-                lower.is_none_or(|(is_in, end)| value > end || (is_in && value == end))
-                    && upper.is_none_or(|(is_in, end)| value < end || (is_in && value == end))
-            }
-        }
-    }
-
-    fn text(self, column: &str) -> String {
-        let bound = |sign: &str, (is_in, end): (bool, i32)| {
-            format!(" AND {column} {sign}{} {end}", if is_in { "=" } else { "" })
-        };
-        match self {
-            Self::Equal(wanted) => format!(" AND {column} = {wanted}"),
-            Self::Bounds(lower, upper) => [
-                lower.map(|end| bound(">", end)).unwrap_or_default(),
-                upper.map(|end| bound("<", end)).unwrap_or_default(),
-            ]
-            .concat(),
-        }
-    }
-}
-
-fn relation() -> impl Strategy<Value = Relation> {
-    let end = || prop::option::of((any::<bool>(), -3..4_i32));
-    prop_oneof![
-        (-3..4_i32).prop_map(Relation::Equal),
-        (end(), end()).prop_map(|(lower, upper)| Relation::Bounds(lower, upper)),
-    ]
-}
-
-fn table(c: Order, d: Order) -> Fixture {
-    let word = |order| if order == Order::Ascending { "ASC" } else { "DESC" };
-    let mut fixture = Fixture::new();
-    fixture.define(&format!(
-        "CREATE TABLE app.x (p int, c int, d int, PRIMARY KEY (p, c, d)) \
-         WITH CLUSTERING ORDER BY (c {}, d {})",
-        word(c),
-        word(d)
-    ));
-    fixture
-}
-
 fn order() -> impl Strategy<Value = Order> {
     prop_oneof![Just(Order::Ascending), Just(Order::Descending)]
-}
-
-proptest! {
-    #[test]
-    fn a_range_holds_exactly_the_rows_that_its_relations_name(
-        orders in (order(), order()),
-        first in relation(),
-        second in prop::option::of(relation()),
-    ) {
-        let fixture = table(orders.0, orders.1);
-        // CQL allows a restriction on the second column only after an equality on the first.
-        let second = second.filter(|_| matches!(first, Relation::Equal(_)));
-        let both = [first.text("c"), second.map(|it| it.text("d")).unwrap_or_default()].concat();
-        let text = format!("SELECT * FROM x WHERE p = 1{both}");
-        let range = match fixture.plan(&text).unwrap() {
-            Plan::ReadPartition(plan) => plan.page.next_round().map(|round| round.range),
-            Plan::ReadRow(plan) => {
-                let key = plan.key.as_bytes();
-                Some(schema::KeyRange::between(key.clone(), [key.as_ref(), &[0]].concat()))
-            }
-            other => panic!("{other:?}"),
-        };
-        for (p, c, d) in rows() {
-            let insert = format!("INSERT INTO x (p, c, d) VALUES ({p}, {c}, {d})");
-            let write = one_write(fixture.plan(&insert));
-            let is_named = p == 1 && first.holds(c) && second.is_none_or(|it| it.holds(d));
-            let is_held =
-                range.as_ref().is_some_and(|range| range.contains(write.key.as_bytes()));
-            prop_assert_eq!(is_held, is_named, "{}: {} {} {}", text, p, c, d);
-        }
-    }
-}
-
-fn rows() -> impl Iterator<Item = (i32, i32, i32)> {
-    let values = || -4..5_i32;
-    [1, 2]
-        .into_iter()
-        .flat_map(move |p| values().flat_map(move |c| values().map(move |d| (p, c, d))))
 }
 
 /// A relation on one or more consecutive columns. Columns are numbered from 0.
@@ -190,13 +118,15 @@ impl Test {
         }
     }
 
-    /// Formats the relation for `width` columns starting at `first`.
-    fn text(&self, first: usize, width: usize) -> String {
-        let names = |width: usize| format!("({})", COLUMNS[first..first + width].join(", "));
-        let tuple = |values: &[i32]| {
-            let values: Vec<_> = values.iter().map(i32::to_string).collect();
-            format!("({})", values.join(", "))
+    /// Formats the relation for `width` columns starting at `first`. With `is_plain`, a single
+    /// column has no brackets, and a single choice is an equality.
+    fn text(&self, first: usize, width: usize, is_plain: bool) -> String {
+        let list = |items: &[String]| match items {
+            [item] if is_plain => item.clone(),
+            _ => format!("({})", items.join(", ")),
         };
+        let names = |width: usize| list(&COLUMNS.map(str::to_owned)[first..first + width]);
+        let tuple = |values: &[i32]| list(&values.iter().map(i32::to_string).collect::<Vec<_>>());
         let bound = |sign: &str, end: &Option<(bool, Vec<i32>)>| match end {
             None => String::new(),
             Some((is_in, end)) => {
@@ -205,6 +135,9 @@ impl Test {
             }
         };
         match self {
+            Self::In(each) if is_plain && each.len() == 1 => {
+                format!(" AND {} = {}", names(width), tuple(&each[0]))
+            }
             Self::In(each) => {
                 let each: Vec<_> = each.iter().map(|values| tuple(values)).collect();
                 format!(" AND {} IN ({})", names(width), each.join(", "))
@@ -233,13 +166,18 @@ fn tests() -> impl Strategy<Value = Vec<(usize, usize, Test)>> {
         (choice(2), bounds(1)).prop_map(|(one, two)| vec![(0, 2, one), (2, 1, two)]),
         (choice(1), choice(2)).prop_map(|(one, two)| vec![(0, 1, one), (1, 2, two)]),
         choice(3).prop_map(|test| vec![(0, 3, test)]),
+        (choice(1), choice(1), prop_oneof![choice(1), bounds(1)])
+            .prop_map(|(one, two, three)| vec![(0, 1, one), (1, 1, two), (2, 1, three)]),
+        choice(1).prop_map(|test| vec![(0, 1, test)]),
     ]
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(512))]
+
     #[test]
-    fn ranges_of_tuples_hold_exactly_what_they_name_whichever_way_columns_sort(
-        orders in (order(), order(), order()), tests in tests(),
+    fn ranges_hold_exactly_what_they_name_whichever_way_columns_sort(
+        orders in (order(), order(), order()), tests in tests(), is_plain: bool,
     ) {
         let word = |order| if order == Order::Ascending { "ASC" } else { "DESC" };
         let mut fixture = Fixture::new();
@@ -249,27 +187,20 @@ proptest! {
             word(orders.0), word(orders.1), word(orders.2)
         ));
         let relations: String =
-            tests.iter().map(|(first, width, test)| test.text(*first, *width)).collect();
+            tests.iter().map(|(first, width, test)| test.text(*first, *width, is_plain)).collect();
         let delete = format!("DELETE FROM x WHERE p = 1{relations}");
         let select = format!("SELECT c FROM x WHERE p = 1{relations}");
-        let Ok(Plan::ReadPartition(plan)) = fixture.plan(&select) else { panic!("{select}") };
-        let mut page = plan.page;
-        let mut ranges: Vec<schema::KeyRange> = Vec::new();
-        while let Some(round) = page.next_round() {
-            prop_assert!(!round.range.is_empty());
-            if let Some(before) = ranges.last() {
-                prop_assert!(before.end() <= Some(round.range.start()), "sorted and disjoint");
-            }
-            ranges.push(round.range);
-            page.on_rows(Vec::new(), None).unwrap();
-        }
+        let ranges = ranges_of(fixture.plan(&select).unwrap());
+        prop_assert!(ranges.iter().all(|range| !range.is_empty()));
+        let is_before = |one: &KeyRange, next: &KeyRange| one.end() <= Some(next.start());
+        prop_assert!(ranges.is_sorted_by(is_before), "sorted and disjoint");
         prop_assert!(fixture.plan(&delete).is_ok(), "{}", delete);
-        for (c, d, e) in (0..125).map(|n| (n / 25 - 2, n / 5 % 5 - 2, n % 5 - 2)) {
-            let row = format!("SELECT c FROM x WHERE p = 1 AND c = {c} AND d = {d} AND e = {e}");
-            let Ok(Plan::ReadRow(read)) = fixture.plan(&row) else { panic!("{row}") };
+        for (p, c, d, e) in (0..250).map(|n| (n / 125, n / 25 % 5 - 2, n / 5 % 5 - 2, n % 5 - 2)) {
+            let insert = format!("INSERT INTO x (p, c, d, e) VALUES ({p}, {c}, {d}, {e})");
+            let row = one_write(fixture.plan(&insert)).key;
             let key = [c, d, e];
-            let is_named = tests.iter().all(|(first, _, test)| test.holds(&key[*first..]));
-            let held = ranges.iter().filter(|range| range.contains(read.key.as_bytes())).count();
+            let is_named = p == 1 && tests.iter().all(|(first, _, it)| it.holds(&key[*first..]));
+            let held = ranges.iter().filter(|range| range.contains(row.as_bytes())).count();
             prop_assert_eq!(held, usize::from(is_named), "{}: {:?}", &select, key);
         }
     }
@@ -290,7 +221,6 @@ fn combinations_are_bounded() {
 
 #[test]
 fn in_lists_can_be_bound() {
-    use crate::fixture::{Sent, specs};
     let fixture = Fixture::new();
     let text = "SELECT v FROM lines WHERE p IN ? AND (c, d) IN ((?, 'x'), (2, ?))";
     let prepared = fixture.prepare(text).unwrap();
@@ -307,14 +237,7 @@ fn in_lists_can_be_bound() {
         let one = 1_i32.to_be_bytes();
         let (ps, y) = (list(ps), Sent::Bytes(b"y"));
         let sent = [Sent::Bytes(&ps), Sent::Bytes(&one), y];
-        let Ok(Plan::ReadPartition(plan)) = fixture.plan_with(text, &sent) else { panic!() };
-        let mut page = plan.page;
-        let mut rounds = 0;
-        while page.next_round().is_some() {
-            page.on_rows(Vec::new(), None).unwrap();
-            rounds += 1;
-        }
-        rounds
+        ranges_of(fixture.plan_with(text, &sent).unwrap()).len()
     };
     assert_eq!(rounds(&[7, 3, 7]), 4, "two partitions with two rows each");
     assert_eq!(rounds(&[]), 0, "an empty list names no row");
@@ -326,24 +249,14 @@ fn in_lists_can_be_bound() {
 
 #[test]
 fn whole_tuples_can_be_bound() {
-    use crate::fixture::Sent;
     let mut fixture = Fixture::new();
     fixture.define("CREATE TABLE app.pairs_of (p int, c int, d int, PRIMARY KEY (p, c, d))");
     let field = |value: i32| [vec![0, 0, 0, 4], value.to_be_bytes().to_vec()].concat();
     let tuple = |c: i32, d: i32| [field(c), field(d)].concat();
     let rounds = |text: &str, sent: &[u8]| {
         let text = format!("SELECT c FROM pairs_of WHERE p = 1 AND (c, d) {text}");
-        let mut page = match fixture.plan_with(&text, &[Sent::Bytes(sent)])? {
-            Plan::ReadPartition(plan) => plan.page,
-            Plan::ReadRow(plan) => return Ok(vec![plan.key.as_bytes().to_vec()]),
-            other => panic!("{other:?}"),
-        };
-        let mut starts = Vec::new();
-        while let Some(round) = page.next_round() {
-            starts.push(round.range.start().to_vec());
-            page.on_rows(Vec::new(), None).unwrap();
-        }
-        Ok::<_, crate::PlanError>(starts)
+        let ranges = ranges_of(fixture.plan_with(&text, &[Sent::Bytes(sent)])?);
+        Ok::<Vec<_>, crate::PlanError>(ranges.iter().map(|range| range.start().to_vec()).collect())
     };
     let row = |c: i32, d: i32| rounds("= ?", &tuple(c, d)).unwrap()[0].clone();
     assert_eq!(rounds("IN (?, (5, 6))", &tuple(1, 2)).unwrap(), [row(1, 2), row(5, 6)]);

@@ -210,18 +210,18 @@ pub(super) fn token(p: i32) -> Token {
     Token::of_key(&p.to_be_bytes())
 }
 
+/// Formats PER PARTITION LIMIT and LIMIT, where they are set.
+pub(super) fn limit_clauses(per_partition: Option<u32>, limit: Option<u32>) -> String {
+    let per_partition = per_partition.map(|most| format!(" PER PARTITION LIMIT {most}"));
+    let limit = limit.map(|most| format!(" LIMIT {most}"));
+    per_partition.into_iter().chain(limit).collect()
+}
+
 impl Query {
     fn text(&self) -> String {
         let selections = if self.is_distinct { "DISTINCT p" } else { "v" };
-        let limit = |words: &str, limit: Option<u32>| {
-            limit.map(|limit| format!(" {words} {limit}")).unwrap_or_default()
-        };
-        [
-            format!("SELECT {selections} FROM lines{}", self.which.text()),
-            limit("PER PARTITION LIMIT", self.per_partition),
-            limit("LIMIT", self.limit),
-        ]
-        .concat()
+        let limits = limit_clauses(self.per_partition, self.limit);
+        format!("SELECT {selections} FROM lines{}{limits}", self.which.text())
     }
 
     fn answer(&self, model: &BTreeSet<Row>) -> Vec<String> {
@@ -317,6 +317,7 @@ proptest! {
     #[test]
     fn aggregates_cover_all_rows_and_return_one_page(
         model in model(), which in which(), size in small(), round_max in 1..7_usize,
+        limit in prop::option::of(small()),
     ) {
         let stored = Stored::new(&model);
         let rows = which.rows(&model);
@@ -333,9 +334,9 @@ proptest! {
             of(living.iter().map(|row| row.c).min()),
             living.iter().map(|row| row.d.as_str()).max().unwrap_or("null").to_owned(),
         ];
-        let text = format!(
-            "SELECT p, count(*), sum(c), avg(c), min(c), max(d) FROM lines{}", which.text()
-        );
+        let clauses = which.text() + &limit_clauses(None, limit);
+        let text =
+            format!("SELECT p, count(*), sum(c), avg(c), min(c), max(d) FROM lines{clauses}");
         let (pages, read) = stored.pages(&text, size, round_max);
         prop_assert_eq!(pages, [[wanted.join(" | ")]], "{}", text);
         prop_assert_eq!(read, rows.len(), "each row is read once");

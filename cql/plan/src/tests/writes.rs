@@ -87,7 +87,7 @@ proptest! {
         let plan = fixture.plan_with(&text, &[Sent::Bytes(&bytes)]);
         let kind = fixture.snapshot.table("app", "things").unwrap().column(column).unwrap().ty.clone();
         let Ok(value) = types::Value::decode(&kind, &bytes) else {
-            let is_refused = matches!(plan, Err(PlanError::Value { .. }));
+            let is_refused = matches!(&plan, Err(PlanError::Value { name, .. }) if name == column);
             prop_assert!(is_refused, "{:?}", plan);
             return Ok(());
         };

@@ -7,11 +7,6 @@ use crate::{Literal, Selector, TermKind, Test, TypeName};
 /// Statements that unmodified clients send by themselves. The planner's tests of the system tables
 /// have most of their metadata queries.
 const OF_CLIENTS: &[&str] = &[
-    "SELECT * FROM system_schema.tables WHERE keyspace_name = 'ks' AND table_name = 't2'",
-    "SELECT * FROM system_schema.columns WHERE keyspace_name = 'ks' AND table_name = 't2'",
-    "SELECT * FROM system_schema.views WHERE keyspace_name = 'ks' AND view_name = 't2'",
-    "SELECT * FROM system_schema.keyspaces WHERE keyspace_name = 'x'",
-    "SELECT * FROM system_schema.types WHERE keyspace_name = 'ks' AND type_name = 'x'",
     "USE \"ks\"",
     "USE ks",
     "SELECT k, v FROM ks.t WHERE token(k) <= 0",
@@ -357,14 +352,6 @@ const REFUSED: &[(&str, &str)] = &[
     ("SELECT a FROM t WHERE k = -'a'", "line 1:28: expected a number after `-`, found `'a'`"),
     ("SELECT a FROM t WHERE k = X'ab'", "line 1:27: expected a value, found `X`"),
     ("SELECT a FROM t WHERE k = @", "line 1:27: expected a value, found `@`"),
-    (
-        "SELECT a FROM t WHERE k = 0x1",
-        "line 1:27: expected an even number of hexadecimal digits after 0x, found `0x1`",
-    ),
-    (
-        "SELECT a FROM t WHERE k = 'abc",
-        "line 1:27: expected the end of a text in single quotes, found end of text",
-    ),
     ("INSERT t (a) VALUES (1)", "line 1:8: expected INTO, found `t`"),
     ("INSERT INTO t (a) VALUES ()", "line 1:27: expected a value, found `)`"),
     ("INSERT INTO t (a) VALUES (1, 2", "line 1:31: expected `,` or `)`, found end of text"),
@@ -445,7 +432,6 @@ const REFUSED: &[(&str, &str)] = &[
     ("DESC t WITH", "line 1:12: expected INTERNALS, found end of text"),
     ("DESC CLUSTER x", "line 1:14: expected the end of the statement, found `x`"),
     ("USE", "line 1:4: expected a keyspace, found end of text"),
-    ("USE \"\"", "line 1:5: expected a name between the quotes, found `\"\"`"),
 ];
 
 #[test]

@@ -168,17 +168,6 @@ fn counter_overflow_is_an_error() {
 
 // UPDATE.
 
-#[test]
-fn an_update_with_a_context_that_the_replica_lacks_asks_for_history() {
-    let local = row([dot(2, 1, 1)], [version(dot(2, 1, 1), "old")]);
-    for seen in [dot(2, 1, 2), dot(3, 1, 1)] {
-        let write = write(&[seen], update([(1, set("x"))]));
-        assert_eq!(refused(&local, &write), StampError::MissingHistory);
-        let nowhere = stamp(None, &write, &mut minter(1));
-        assert_eq!(nowhere, Err(StampError::MissingHistory));
-    }
-}
-
 /// The stamping node's clock may be an hour ahead, and the new version replaces the old one on all
 /// nodes.
 #[test]
@@ -205,49 +194,6 @@ fn columns_expired_in_all_bases_do_not_conflict() {
     let longest = Expiry::At(NOW - 2);
     let never = Expiry::Never;
     assert_eq!(made(&done), [(1, &b"x"[..], longest), (2, b"same", never), (3, b"c", never)]);
-}
-
-#[test]
-fn an_expired_version_is_not_used_as_a_base() {
-    let expired = Version { marker: Some(Expiry::At(NOW)), ..with_columns(dot(2, 1, 1), []) };
-    let older = Version { write_time: -5, ..version(dot(3, 1, 1), "older") };
-    let local = row([dot(2, 1, 1), dot(3, 1, 1)], [expired, older]);
-    let done = stamped(&local, &write(&[dot(2, 1, 1)], update([(2, set("b"))])));
-    assert_eq!(made(&done), [(1, &b"older"[..], Expiry::Never), (2, b"b", Expiry::Never)]);
-    assert_eq!((done.replaced, done.row.versions().len()), (1, 2));
-}
-
-#[test]
-fn an_update_without_context_starts_from_the_newest_and_becomes_its_sibling() {
-    let newest = Version { write_time: 9, ..version(dot(2, 1, 1), "newest") };
-    let local = row([dot(2, 1, 1), dot(3, 1, 2)], [newest, version(dot(3, 1, 2), "older")]);
-    for seen in [&[][..], &[dot(3, 1, 1)]] {
-        let done = stamped(&local, &write(seen, update([(2, set("b"))])));
-        assert_eq!(made(&done), [(1, &b"newest"[..], Expiry::Never), (2, b"b", Expiry::Never)]);
-        assert_eq!((done.replaced, done.row.versions().len()), (0, 3));
-    }
-}
-
-#[test]
-fn an_update_of_a_missing_row_creates_a_version_without_a_marker() {
-    let done = stamped(&Siblings::default(), &write(&[], update([(1, set("x"))])));
-    assert_eq!(done.row.versions()[0].marker, None);
-    assert_eq!(made(&done), [(1, &b"x"[..], Expiry::Never)]);
-}
-
-#[test]
-fn an_update_over_several_versions_names_the_columns_in_which_they_differ() {
-    let one = with_columns(dot(2, 1, 1), [never(1, b"a"), never(2, b"b"), never(4, b"d")]);
-    let other = with_columns(dot(3, 1, 1), [never(1, b"a"), never(2, b"B"), never(3, b"c")]);
-    let local = row([dot(2, 1, 1), dot(3, 1, 1)], [one, other]);
-    let both = [dot(2, 1, 1), dot(3, 1, 1)];
-    let differ = refused(&local, &write(&both, update([(1, set("x"))])));
-    assert_eq!(differ, StampError::BasesDiffer { columns: vec![2, 3, 4] });
-    let resolving = update([(2, set("x")), (3, ColumnChange::Clear), (4, set("z"))]);
-    let done = stamped(&local, &write(&both, resolving));
-    let never = Expiry::Never;
-    assert_eq!(made(&done), [(1, &b"a"[..], never), (2, b"x", never), (4, b"z", never)]);
-    assert_eq!((done.replaced, done.row.versions().len()), (2, 1));
 }
 
 #[test]
@@ -567,6 +513,8 @@ fn changes() -> impl Strategy<Value = BTreeMap<u32, Option<(&'static str, Expiry
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(4_096))]
+
     #[test]
     fn updates_follow_the_rules(
         local in siblings(), seen in vector(), changes in changes(), seen_all in any::<bool>(),
@@ -585,6 +533,7 @@ proptest! {
         let outcome = stamp(Some(&local), &write, &mut minter(1));
         if context.dots().any(|dot| !local.vector().covers(dot)) {
             prop_assert_eq!(outcome, Err(StampError::MissingHistory));
+            prop_assert_eq!(stamp(None, &write, &mut minter(1)), Err(StampError::MissingHistory));
             return Ok(());
         }
         let is_seen = |version: &&Version| version.is_living(NOW) && context.covers(version.dot);
@@ -606,6 +555,7 @@ proptest! {
                 let mut left = done.row.versions().to_vec();
                 let made = left.iter().position(|version| version.dot == dot);
                 let made = made.map(|at| left.remove(at));
+                prop_assert_eq!(done.replaced, local.versions().len() - stayed.len());
                 prop_assert_eq!(left, stayed);
                 prop_assert!(done.row.vector().covers(dot));
                 let marker = bases.iter().filter_map(|base| base.marker).max();

@@ -7,7 +7,7 @@ use proptest::prelude::*;
 use repair::version::{Expiry, Version};
 use schema::{RowCopy, RowKey};
 
-use super::super::walks::{Stored, token};
+use super::super::walks::{Stored, limit_clauses, token};
 use super::{fixture, id};
 use crate::fixture::{row, small, version};
 
@@ -77,11 +77,8 @@ impl Query {
             Which::One(is_reverse) => format!(" WHERE p = 1{}", order(is_reverse)),
             Which::Above(c, is_reverse) => format!(" WHERE p = 1 AND c > {c}{}", order(is_reverse)),
         };
-        let limit = |words: &str, limit: Option<u32>| {
-            limit.map(|limit| format!(" {words} {limit}")).unwrap_or_default()
-        };
         let shown = if self.is_distinct { "DISTINCT p, s" } else { "p, c, v, s" };
-        let limits = limit("PER PARTITION LIMIT", self.per_partition) + &limit("LIMIT", self.limit);
+        let limits = limit_clauses(self.per_partition, self.limit);
         format!("SELECT {shown} FROM shared{which}{limits}")
     }
 
