@@ -312,20 +312,14 @@ mod tests {
 
     #[test]
     fn a_versioned_row_is_deleted_if_no_version_is_live() {
-        use std::num::NonZeroU64;
-
-        use ring::StoreId;
-
-        use crate::version::{Actor, Columns, Dot, Version, VersionVector};
-
-        let actor = Actor { store: StoreId(1), epoch: 1 };
-        let dot = Dot { actor, counter: NonZeroU64::MIN };
+        let actor = Actor { store: ring::StoreId(1), epoch: 1 };
+        let dot = Dot { actor, counter: std::num::NonZeroU64::MIN };
         let version = |marker| {
             let columns = Columns::default();
             Version { dot, write_time: 1, marker: Some(marker), columns }
         };
         let row = |versions: Vec<Version>| {
-            let vector = VersionVector::from_iter([dot]);
+            let vector = [dot].into_iter().collect();
             Bytes::from(Siblings::from_parts(vector, versions, 0).unwrap().encode())
         };
         assert!(is_removed(&row(Vec::new()), 0));

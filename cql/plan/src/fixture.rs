@@ -1,12 +1,13 @@
 //! Test fixtures: a small cluster to plan against, and the client side of the protocol.
 
 use std::collections::BTreeMap;
-use std::num::NonZeroU64;
+use std::num::{NonZeroU32, NonZeroU64};
 use std::str::FromStr;
 use std::sync::{Arc, LazyLock};
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use proptest::prelude::*;
+use repair::cells::Row;
 use repair::version::{
     Actor, Dot, Expiry, SiblingLimits, Siblings, Version, VersionColumn, VersionVector, Write,
 };
@@ -15,7 +16,7 @@ use ring::{HostId, StoreId};
 use schema::access::Rights;
 use schema::{
     ClusterMetadata, Conflict, InitialMetadata, Member, MetadataChange, PeerMetadata,
-    ReplicaMutation, RowChange, RowKey, Secret, Secrets, Snapshot, Table,
+    ReplicaMutation, RowChange, RowCopy, RowKey, Secret, Secrets, Snapshot, Table,
 };
 use tokio_util::codec::Decoder;
 use types::{Consistency, CqlType};
@@ -23,7 +24,7 @@ use uuid::Uuid;
 
 use super::{
     BindContext, Changes, ClientDriver, Guardrail, Guardrails, Limits, LocalNode, Plan, PlanError,
-    Prepared, ResultFormat, prepare,
+    Prepared, ReadPartitionPlan, ReadRowPlan, ResultFormat, prepare,
 };
 
 /// The default request time.
@@ -151,6 +152,21 @@ impl Fixture {
         request: &BindContext<'_>,
     ) -> Result<Plan, PlanError> {
         self.prepare(text)?.bind(&values(sent), request)
+    }
+
+    /// Plans one page of a range read. A size of 0 turns paging off.
+    pub(super) fn page(&self, text: &str, size: u32, state: Option<&[u8]>) -> ReadPartitionPlan {
+        let page_size = NonZeroU32::new(size);
+        let request = BindContext { page_size, paging_state: state, ..self.request() };
+        match self.plan_of(text, &[], &request) {
+            Ok(Plan::ReadPartition(plan)) => *plan,
+            other => panic!("{text}: {other:?}"),
+        }
+    }
+
+    /// The id of a column in the keyspace `app`.
+    pub(super) fn column_id(&self, table: &str, column: &str) -> u32 {
+        self.snapshot.table("app", table).unwrap().column(column).unwrap().id.0
     }
 }
 
@@ -467,6 +483,36 @@ pub(super) fn one_write(plan: Result<Plan, PlanError>) -> OneWrite {
         }
         ReplicaMutation::Cells { .. } => panic!("expected a write to a siblings table"),
     }
+}
+
+/// Returns the key and the operand of a plan that makes exactly one change to an LWW table.
+pub(super) fn one_operand(plan: Result<Plan, PlanError>) -> (Bytes, Bytes) {
+    let writes = changes_of(plan).writes;
+    assert_eq!(writes.len(), 1);
+    match writes[0].changes.as_slice() {
+        [RowChange { change: ReplicaMutation::Cells { key, operand }, .. }] => {
+            (key.clone(), operand.clone())
+        }
+        other => panic!("{other:?}"),
+    }
+}
+
+/// The cells of the only row that a plan writes.
+pub(super) fn cells(plan: Result<Plan, PlanError>) -> Row {
+    Row::decode(&one_operand(plan).1).unwrap()
+}
+
+/// Returns a plan that reads one row.
+pub(super) fn one_read(plan: Result<Plan, PlanError>) -> ReadRowPlan {
+    match plan {
+        Ok(Plan::ReadRow(plan)) => *plan,
+        other => panic!("{other:?}"),
+    }
+}
+
+/// Returns the result that a client sees when a read of one row finds `stored`.
+pub(super) fn shown_row(plan: &ReadRowPlan, stored: &RowCopy) -> DecodedResult {
+    shown(plan.answer.columns(), |out| plan.answer.write(out, &plan.key, stored).unwrap())
 }
 
 /// Values for LIMIT, page sizes and the like: mostly small.

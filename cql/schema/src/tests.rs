@@ -62,7 +62,7 @@ fn no_keyspace_is_made_before_enough_nodes_own_partitions() {
 
 #[test]
 fn creating_an_existing_object_fails_without_if_not_exists() {
-    let value = after(formed(), &[create_keyspace(false), create_table(false)]);
+    let value = cluster(&[]);
     let keyspace = ChangeError::KeyspaceExists { keyspace: "app".to_owned() };
     assert_eq!(refusal(&value, &create_keyspace(false)), keyspace);
     assert!(matches!(refusal(&value, &create_table(false)), ChangeError::TableExists { .. }));
@@ -84,7 +84,7 @@ fn a_missing_object_is_an_error_without_if_exists() {
 
 #[test]
 fn a_recreated_table_gets_a_new_id() {
-    let first = after(formed(), &[create_keyspace(false), create_table(false)]);
+    let first = cluster(&[]);
     let second = after(first.clone(), &[drop_table(false), create_table(false)]);
     let id = |value: &ClusterMetadata| value.schema.keyspaces["app"].tables["t"].id;
     assert_ne!(id(&first), id(&second));
@@ -118,31 +118,24 @@ fn rename(from: &str, to: &str, if_exists: bool) -> Alteration {
     Alteration::Rename { columns: vec![(from.to_owned(), to.to_owned())], if_exists }
 }
 
-fn with_table() -> ClusterMetadata {
-    after(formed(), &[create_keyspace(false), create_table(false)])
-}
-
 fn columns(table: &Table) -> Vec<(&str, u32)> {
     table.columns.iter().map(|column| (column.name.as_str(), column.id.0)).collect()
 }
 
 #[test]
 fn added_columns_are_sorted_by_name_and_get_their_own_ids() {
-    let table = altered(&with_table(), add(&["z", "a", "w"], false)).unwrap();
+    let table = altered(&cluster(&[]), add(&["z", "a", "w"], false)).unwrap();
     assert_eq!(columns(&table), [("k", 1), ("a", 4), ("v", 2), ("w", 5), ("z", 3)]);
     assert_eq!((table.next_column, table.dropped().count()), (6, 0));
 }
 
 #[test]
 fn a_name_that_is_dropped_and_added_again_has_another_number() {
-    let value = after(
-        with_table(),
-        &[
-            alter(dropping(&["v"], false), false),
-            alter(add(&["v"], false), false),
-            alter(dropping(&["v"], false), false),
-        ],
-    );
+    let value = cluster(&[
+        alter(dropping(&["v"], false), false),
+        alter(add(&["v"], false), false),
+        alter(dropping(&["v"], false), false),
+    ]);
     let table = altered(&value, add(&["v"], false)).unwrap();
     assert_eq!(columns(&table), [("k", 1), ("v", 4)]);
     assert_eq!(table.dropped().collect::<Vec<_>>(), [ColumnId(2), ColumnId(3)]);
@@ -151,7 +144,7 @@ fn a_name_that_is_dropped_and_added_again_has_another_number() {
 
 #[test]
 fn an_alteration_is_made_whole_or_not_at_all() {
-    let value = with_table();
+    let value = cluster(&[]);
     for alteration in [add(&["a", "v"], false), add(&["a", "a"], false)] {
         let refused = refusal(&value, &alter(alteration, false));
         assert!(matches!(refused, ChangeError::ColumnExists { .. }), "{refused}");
@@ -162,7 +155,7 @@ fn an_alteration_is_made_whole_or_not_at_all() {
 
 #[test]
 fn altering_a_missing_object_fails_without_if_exists() {
-    let value = with_table();
+    let value = cluster(&[]);
     for alteration in [add(&["v"], true), dropping(&["x"], true), rename("x", "y", true)] {
         let same = alter(alteration, false).apply(&value, ChangeId(1));
         assert_eq!(same, Err(ChangeDeclined::Nothing));
@@ -180,20 +173,24 @@ fn altering_a_missing_object_fails_without_if_exists() {
 }
 
 #[test]
-fn a_comment_is_altered_where_the_statement_names_one() {
-    let value = with_table();
-    let comment = |comment: Option<&str>| {
-        let comment = comment.map(str::to_owned);
-        Alteration::Options(TableOptions { comment, ..TableOptions::default() })
+fn an_option_is_altered_only_if_specified() {
+    let options = TableOptions {
+        comment: Some("new".to_owned()),
+        sloppy_quorum: Some(false),
+        speculative_retry: Some(SpeculativeRetry::Never),
+        ..TableOptions::default()
     };
-    assert_eq!(altered(&value, comment(Some("new"))).unwrap().comment, "new");
-    let same = alter(comment(None), false).apply(&value, ChangeId(1));
-    assert_eq!(same, Err(ChangeDeclined::Nothing));
+    let value = cluster(&[alter(Alteration::Options(options), false)]);
+    let table = &value.schema.keyspaces["app"].tables["t"];
+    assert_eq!((table.comment.as_str(), table.sloppy_quorum), ("new", false));
+    assert_eq!(table.speculative_retry, SpeculativeRetry::Never);
+    let none = alter(Alteration::Options(TableOptions::default()), false);
+    assert_eq!(none.apply(&value, ChangeId(9)), Err(ChangeDeclined::Nothing));
 }
 
 #[test]
 fn columns_are_bounded_at_one_time_and_over_all_time() {
-    let mut value = with_table();
+    let mut value = cluster(&[]);
     let table = |value: &mut ClusterMetadata| {
         let keyspace = value.schema_mut().keyspaces.get_mut("app").unwrap();
         keyspace.tables.remove("t").unwrap()
@@ -201,7 +198,7 @@ fn columns_are_bounded_at_one_time_and_over_all_time() {
     let mut wide = table(&mut value);
     wide.next_column = COLUMN_IDS_MAX - 1;
     let put = |table: Table| {
-        let mut value = with_table();
+        let mut value = cluster(&[]);
         value.schema_mut().keyspaces.get_mut("app").unwrap().tables.insert("t".to_owned(), table);
         value
     };
@@ -210,7 +207,7 @@ fn columns_are_bounded_at_one_time_and_over_all_time() {
     assert!(matches!(refused, ChangeError::ColumnsUsedUp { .. }), "{refused}");
     let names: Vec<String> = (0..COLUMNS_MAX).map(|number| format!("c{number}")).collect();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
-    let full = altered(&with_table(), add(&names[2..], false)).unwrap();
+    let full = altered(&cluster(&[]), add(&names[2..], false)).unwrap();
     assert_eq!(full.columns.len(), COLUMNS_MAX);
     let refused = refusal(&put(full), &alter(add(&["b"], false), false));
     assert_eq!(refused, ChangeError::TooManyColumns { max: COLUMNS_MAX });
@@ -218,7 +215,7 @@ fn columns_are_bounded_at_one_time_and_over_all_time() {
 
 #[test]
 fn truncate_discards_the_rows_and_keeps_the_definition() {
-    let value = with_table();
+    let value = cluster(&[]);
     let truncate = MetadataChange::Truncate { keyspace: "app".to_owned(), name: "t".to_owned() };
     let next = after(value.clone(), &[truncate.clone(), truncate.clone()]);
     let table = |value: &ClusterMetadata| value.schema.keyspaces["app"].tables["t"].clone();
@@ -242,7 +239,7 @@ fn truncate_discards_the_rows_and_keeps_the_definition() {
 /// result.
 #[test]
 fn alterations_from_two_nodes_follow_one_another() {
-    let value = with_table();
+    let value = cluster(&[]);
     let both =
         after(value.clone(), &[alter(add(&["a"], false), false), alter(add(&["b"], false), false)]);
     let table = &both.schema.keyspaces["app"].tables["t"];
@@ -289,7 +286,7 @@ fn only_the_store_of_a_member_can_become_an_acceptor() {
 
 #[test]
 fn equal_schemas_have_equal_versions_whatever_else_differs() {
-    let value = after(formed(), &[create_keyspace(false), create_table(false)]);
+    let value = cluster(&[]);
     let version = |value| Snapshot::new(value).unwrap().schema_version;
     let joined = after(value.clone(), &[MetadataChange::Join(member(4))]);
     assert_eq!(version(value.clone()), version(joined));
@@ -298,7 +295,7 @@ fn equal_schemas_have_equal_versions_whatever_else_differs() {
 
 #[test]
 fn a_snapshot_finds_tables_by_name_and_by_number() {
-    let value = after(formed(), &[create_keyspace(false), create_table(false)]);
+    let value = cluster(&[]);
     let snapshot = Snapshot::new(value).unwrap();
     let table = snapshot.table("app", "t").unwrap();
     assert_eq!(snapshot.table_by_id(table.id).unwrap(), table);
@@ -308,10 +305,7 @@ fn a_snapshot_finds_tables_by_name_and_by_number() {
 
 #[test]
 fn the_stored_format_is_stable() {
-    let value = after(
-        with_table(),
-        &[alter(dropping(&["v"], false), false), alter(add(&["w"], false), false)],
-    );
+    let value = cluster(&[alter(dropping(&["v"], false), false), alter(add(&["w"], false), false)]);
     let value = of_first_release(value);
     let golden = golden(include_str!("../golden/metadata-3.hex"));
     assert_eq!(value.encode(), golden, "a format change needs a new version byte");
@@ -320,10 +314,7 @@ fn the_stored_format_is_stable() {
 
 #[test]
 fn format_2_is_still_readable_and_disables_sloppy_quorums() {
-    let value = after(
-        with_table(),
-        &[alter(dropping(&["v"], false), false), alter(add(&["w"], false), false)],
-    );
+    let value = cluster(&[alter(dropping(&["v"], false), false), alter(add(&["w"], false), false)]);
     let golden = golden(include_str!("../golden/metadata-2.hex"));
     assert_eq!(ClusterMetadata::decode(&golden), Ok(strict(value)));
 }
@@ -371,39 +362,16 @@ fn sloppy_quorum_follows_the_table_keyspace_or_conflict_mode() {
 }
 
 #[test]
-fn sloppy_quorum_is_altered_only_if_specified() {
-    let options = |sloppy_quorum| {
-        let options = TableOptions { sloppy_quorum, ..TableOptions::default() };
-        alter(Alteration::Options(options), false)
-    };
-    let value = after(with_table(), &[options(Some(false))]);
-    assert!(!value.schema.keyspaces["app"].tables["t"].sloppy_quorum);
-    assert_eq!(options(None).apply(&value, ChangeId(9)), Err(ChangeDeclined::Nothing));
-}
-
-#[test]
-fn speculative_retry_is_altered_only_if_specified() {
-    let options = |speculative_retry| {
-        let options = TableOptions { speculative_retry, ..TableOptions::default() };
-        alter(Alteration::Options(options), false)
-    };
-    let value = after(with_table(), &[options(Some(SpeculativeRetry::Never))]);
-    let table = &value.schema.keyspaces["app"].tables["t"];
-    assert_eq!(table.speculative_retry, SpeculativeRetry::Never);
-    assert_eq!(options(None).apply(&value, ChangeId(9)), Err(ChangeDeclined::Nothing));
-}
-
-#[test]
 fn format_1_is_still_readable() {
     let golden = golden(include_str!("../golden/metadata-1.hex"));
     let value = ClusterMetadata::decode(&golden).unwrap();
-    assert_eq!(value, strict(with_table()));
+    assert_eq!(value, strict(cluster(&[])));
     assert_eq!(value.schema.keyspaces["app"].tables["t"].next_column, 2);
 }
 
 #[test]
 fn embedded_metadata_keeps_its_format_version() {
-    let value = with_table();
+    let value = cluster(&[]);
     let inside = postcard::to_stdvec(&(7_u8, &value)).unwrap();
     assert_eq!(postcard::from_bytes(&inside), Ok((7_u8, value)));
     let newer = postcard::to_stdvec(&(7_u8, [&[9][..], &inside[3..]].concat())).unwrap();

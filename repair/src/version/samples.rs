@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::num::NonZeroU64;
 
+use bytes::Bytes;
 use proptest::prelude::*;
 use ring::StoreId;
 
@@ -54,6 +55,18 @@ pub(super) fn row(
 ) -> Siblings {
     let versions = versions.into_iter().collect();
     Siblings::from_parts(vector.into_iter().collect(), versions, 0).expect("a valid row")
+}
+
+/// Parses a golden file of hexadecimal digits, skipping lines that start with `#`.
+pub(crate) fn golden(text: &str) -> Vec<u8> {
+    let digits: String = text.lines().filter(|line| !line.starts_with('#')).collect();
+    hex::decode(digits).unwrap()
+}
+
+/// Appends a valid checksum.
+pub(crate) fn sealed(content: &[u8]) -> Bytes {
+    let checksum = crc32fast::hash(content);
+    [content, &checksum.to_be_bytes()].concat().into()
 }
 
 fn actor() -> impl Strategy<Value = Actor> {

@@ -71,22 +71,15 @@ fn a_size_warns_wherever_it_is_declared() {
 
 #[test]
 fn every_primary_key_syntax_is_accepted() {
-    let kinds = |text: &str| {
-        let kinds = spec(text).columns.into_iter().map(|(name, kind, _)| (name, kind));
-        kinds.filter(|(_, kind)| *kind != ColumnKind::Regular).map(|(name, _)| name).collect()
-    };
-    let named: [(&str, Vec<String>); 4] = [
-        ("CREATE TABLE x (a int PRIMARY KEY, b int, c int)", vec!["a".into()]),
-        ("CREATE TABLE x (a int, b int, c int, PRIMARY KEY (c))", vec!["c".into()]),
-        ("CREATE TABLE x (a int, b int, c int, PRIMARY KEY (c, a))", vec!["c".into(), "a".into()]),
-        (
-            "CREATE TABLE x (a int, b int, c int, PRIMARY KEY ((b, c)))",
-            vec!["b".into(), "c".into()],
-        ),
-    ];
-    for (text, wanted) in named {
-        let found: Vec<String> = kinds(text);
-        assert_eq!(found, wanted, "{text}");
+    for (columns, wanted) in [
+        ("a int PRIMARY KEY, b int, c int", &["a"][..]),
+        ("a int, b int, c int, PRIMARY KEY (c)", &["c"]),
+        ("a int, b int, c int, PRIMARY KEY (c, a)", &["c", "a"]),
+        ("a int, b int, c int, PRIMARY KEY ((b, c))", &["b", "c"]),
+    ] {
+        let all = spec(&format!("CREATE TABLE x ({columns})")).columns;
+        let key = all.into_iter().filter(|(_, kind, _)| *kind != ColumnKind::Regular);
+        assert_eq!(key.map(|(name, ..)| name).collect::<Vec<_>>(), wanted, "{columns}");
     }
 }
 
@@ -269,27 +262,22 @@ fn each_error_has_its_code_and_message() {
 
 #[test]
 fn a_table_names_its_conflict_mode_or_inherits_the_keyspace_s_or_the_server_s() {
-    let mut fixture = Fixture::new();
-    let mut made = |name: &str, option: &str| {
-        fixture.define(&format!("CREATE TABLE {name} (k int PRIMARY KEY){option}"));
-        fixture.snapshot.table("app", name).unwrap().conflict
-    };
-    assert_eq!(made("a", ""), Conflict::Siblings);
-    assert_eq!(made("b", " WITH conflict = 'lww'"), Conflict::Lww);
-    fixture.limits.default_conflict = Some(Conflict::Lww);
-    let mut made = |name: &str, option: &str| {
-        fixture.define(&format!("CREATE TABLE {name} (k int PRIMARY KEY){option}"));
-        fixture.snapshot.table("app", name).unwrap().conflict
-    };
-    assert_eq!(made("c", ""), Conflict::Lww);
-    assert_eq!(made("d", " WITH conflict = 'siblings'"), Conflict::Siblings);
-    fixture.define("ALTER KEYSPACE app WITH conflict = 'siblings'");
-    fixture.define("CREATE TABLE e (k int PRIMARY KEY)");
-    assert_eq!(fixture.snapshot.table("app", "e").unwrap().conflict, Conflict::Siblings);
-    fixture.define("ALTER KEYSPACE app WITH conflict = 'lww'");
-    fixture.limits.default_conflict = Some(Conflict::Siblings);
-    fixture.define("CREATE TABLE f (k int PRIMARY KEY)");
-    assert_eq!(fixture.snapshot.table("app", "f").unwrap().conflict, Conflict::Lww);
+    for (of_server, of_keyspace, option, wanted) in [
+        (Conflict::Siblings, None, "", Conflict::Siblings),
+        (Conflict::Siblings, None, "WITH conflict = 'lww'", Conflict::Lww),
+        (Conflict::Lww, None, "", Conflict::Lww),
+        (Conflict::Lww, None, "WITH conflict = 'siblings'", Conflict::Siblings),
+        (Conflict::Lww, Some("siblings"), "", Conflict::Siblings),
+        (Conflict::Siblings, Some("lww"), "", Conflict::Lww),
+    ] {
+        let mut fixture = Fixture::new();
+        fixture.limits.default_conflict = Some(of_server);
+        if let Some(mode) = of_keyspace {
+            fixture.define(&format!("ALTER KEYSPACE app WITH conflict = '{mode}'"));
+        }
+        fixture.define(&format!("CREATE TABLE x (k int PRIMARY KEY) {option}"));
+        assert_eq!(fixture.snapshot.table("app", "x").unwrap().conflict, wanted, "{option}");
+    }
 }
 
 #[test]
@@ -356,8 +344,7 @@ fn alterations_become_changes_and_events() {
 
 #[test]
 fn alterations_that_would_change_stored_rows_are_refused_by_name() {
-    let fixture = Fixture::new();
-    for (text, code, words) in [
+    assert_refused(&[
         ("ALTER TABLE t ADD a int STATIC", ErrorCode::Invalid, "Static columns are only useful"),
         ("ALTER TABLE t ADD \"\"\"\" int, a empty", ErrorCode::Invalid, "type empty"),
         ("ALTER TABLE t WITH conflict = 'siblings'", ErrorCode::Config, "fixed when a table is"),
@@ -373,19 +360,13 @@ fn alterations_that_would_change_stored_rows_are_refused_by_name() {
         ),
         ("ALTER TABLE system.local ADD a int", ErrorCode::Unauthorized, "system"),
         ("TRUNCATE system.local", ErrorCode::Unauthorized, "system"),
-    ] {
-        let error = fixture.plan(text).map(|plan| format!("{plan:?}")).unwrap_err();
-        assert!(error.to_string().contains(words), "{text}: {error}");
-        assert_eq!(wire::ErrorReply::from(error).kind.code(), code, "{text}");
-    }
+    ]);
 }
 
 #[test]
 fn a_table_warns_if_nobody_has_chosen_its_conflict_mode() {
     let warnings = |fixture: &Fixture, rest: &str| {
-        let plan = fixture.plan(&format!("CREATE TABLE x (k int PRIMARY KEY{rest}"));
-        let Ok(Plan::Schema(plan)) = plan else { panic!("{plan:?}") };
-        plan.warnings
+        change(fixture, &format!("CREATE TABLE x (k int PRIMARY KEY{rest}")).warnings
     };
     let mut fixture = Fixture::new();
     assert_eq!(warnings(&fixture, ")"), [""; 0], "the configuration has chosen");

@@ -113,9 +113,7 @@ fn rows_selected_by_in_are_limited() {
     let fixture = guarded(|all| &mut all.selected);
     let wanted = "the IN relations select 3 rows or ranges of rows; guardrails.in_warn is 2";
     assert_eq!(warnings(&fixture, "UPDATE t SET v = 'x' WHERE k IN (1, 2, 3)"), [wanted]);
-    let Ok(Plan::ReadPartition(plan)) = fixture.plan("SELECT v FROM t WHERE k IN (1, 2, 3)") else {
-        panic!("a read of ranges")
-    };
+    let plan = fixture.page("SELECT v FROM t WHERE k IN (1, 2, 3)", 0, None);
     assert_eq!(plan.page.finish().warnings(), [wanted]);
 }
 

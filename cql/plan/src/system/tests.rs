@@ -21,19 +21,14 @@ fn ask(fixture: &Fixture, text: &str) -> Result<DecodedResult, PlanError> {
 }
 
 fn ask_with(fixture: &Fixture, text: &str, sent: &[Sent<'_>]) -> Result<DecodedResult, PlanError> {
-    match fixture.plan_with(text, sent)? {
+    let rows = match fixture.plan_with(text, sent)? {
         // Simulates a node without traces or other runtime state.
-        Plan::Node(query) => {
-            let rows = query.answer(Vec::new()).unwrap();
-            Ok(shown(&rows.columns, |out| rows.write(out)))
-        }
-        Plan::Conflicts(op) => {
-            let rows = op.finish().unwrap();
-            Ok(shown(&rows.columns, |out| rows.write(out)))
-        }
-        Plan::Rows(rows) => Ok(shown(&rows.columns, |out| rows.write(out))),
+        Plan::Node(query) => query.answer(Vec::new()).unwrap(),
+        Plan::Conflicts(op) => op.finish().unwrap(),
+        Plan::Rows(rows) => rows,
         other => panic!("{text}: {other:?}"),
-    }
+    };
+    Ok(shown(&rows.columns, |out| rows.write(out)))
 }
 
 fn texts(fixture: &Fixture, text: &str) -> Vec<String> {

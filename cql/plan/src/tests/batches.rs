@@ -9,7 +9,7 @@ use repair::version::Change;
 use schema::{ReplicaMutation, RowChange, RowKey};
 use types::Consistency;
 
-use crate::fixture::{Fixture, NOW_US, Sent, changes_of, specs, values};
+use crate::fixture::{Fixture, NOW_US, Sent, cells, changes_of, specs, values};
 use crate::{BindContext, Plan, PlanError, bind_batch};
 
 fn batch(statements: &[&str]) -> String {
@@ -63,17 +63,6 @@ fn the_same_key_in_two_keyspaces_is_two_partitions() {
     assert_eq!(tables(fixture.plan(&text)).len(), 2);
 }
 
-/// The cells of the only row that a plan writes.
-fn cells(plan: Result<Plan, PlanError>) -> Row {
-    let writes = changes_of(plan).writes;
-    match &writes[0].changes[..] {
-        [RowChange { change: ReplicaMutation::Cells { operand, .. }, .. }] => {
-            Row::decode(operand).unwrap()
-        }
-        other => panic!("{other:?}"),
-    }
-}
-
 #[test]
 fn the_later_statement_of_a_batch_wins_regardless_of_random_ids() {
     let fixture = Fixture::new().make_lww("t");
@@ -82,7 +71,7 @@ fn the_later_statement_of_a_batch_wins_regardless_of_random_ids() {
         "UPDATE t SET v = 'a' WHERE k = 1",
         "UPDATE t SET w = null WHERE k = 1",
     ]);
-    let column = |name| fixture.snapshot.table("app", "t").unwrap().column(name).unwrap().id.0;
+    let column = |name| fixture.column_id("t", name);
     for operation in [0, 0x1234, u64::MAX] {
         let request = BindContext { operation, ..fixture.request() };
         let row = cells(fixture.plan_of(&text, &[], &request));
@@ -97,16 +86,11 @@ fn the_later_statement_of_a_batch_wins_regardless_of_random_ids() {
 fn a_batch_s_timestamp_is_that_of_all_its_statements() {
     let fixture = Fixture::new().make_lww("t");
     let text = "BEGIN BATCH USING TIMESTAMP ? UPDATE t SET v = ? WHERE k = 1; APPLY BATCH";
-    assert_eq!(
-        specs(fixture.prepare(text).unwrap().markers())
-            .into_iter()
-            .map(|(name, _)| name)
-            .collect::<Vec<_>>(),
-        ["[timestamp]", "v"]
-    );
+    let markers = specs(fixture.prepare(text).unwrap().markers());
+    assert_eq!(markers.iter().map(|(name, _)| name).collect::<Vec<_>>(), ["[timestamp]", "v"]);
     let seven = 7_i64.to_be_bytes();
     let row = cells(fixture.plan_with(text, &[Sent::Bytes(&seven), Sent::Bytes(b"x")]));
-    let column = fixture.snapshot.table("app", "t").unwrap().column("v").unwrap().id.0;
+    let column = fixture.column_id("t", "v");
     assert_eq!(row.cell(column, 0).unwrap().stamp.timestamp, 7);
     let twice = "BEGIN BATCH USING TIMESTAMP 5 INSERT INTO t (k) VALUES (1) USING TIMESTAMP 6; \
                  APPLY BATCH";
@@ -214,7 +198,7 @@ fn a_large_multi_partition_batch_warns() {
 /// `v = 'old'`.
 fn left(statements: &[&str]) -> Vec<String> {
     let fixture = Fixture::new().make_lww("lines");
-    let v = fixture.snapshot.table("app", "lines").unwrap().column("v").unwrap().id.0;
+    let v = fixture.column_id("lines", "v");
     let before = "INSERT INTO lines (p, c, d, v) VALUES (1, 1, 'x', 'old') USING TIMESTAMP 5";
     let (mut rows, mut ranges) = (BTreeMap::<Bytes, Row>::new(), Ranges::default());
     for text in [before, &batch(statements)] {

@@ -6,8 +6,8 @@ use repair::version::Expiry;
 use schema::{RowCopy, RowKey};
 use wire::Cells;
 
-use crate::fixture::{Fixture, Sent, changes_of, row, values, version};
-use crate::{Plan, PlanError, Resource, bind_batch};
+use crate::fixture::{Fixture, Sent, changes_of, one_read, row, values, version};
+use crate::{PlanError, Resource, bind_batch};
 
 const LIMIT: usize = 1 << 20;
 /// The size of a large value. Ten of them fit the limit, and eleven do not.
@@ -38,9 +38,7 @@ fn exceeded<T>(outcome: Result<T, PlanError>) -> Option<Resource> {
 
 /// A row of `app.t` whose versions all have a large value in `v`.
 fn large_row(fixture: &Fixture, key: usize, versions: u64) -> (RowKey, RowCopy) {
-    let Ok(Plan::ReadRow(plan)) = fixture.plan(&format!("SELECT v FROM t WHERE k = {key}")) else {
-        panic!("not a point read")
-    };
+    let plan = one_read(fixture.plan(&format!("SELECT v FROM t WHERE k = {key}")));
     let (id, value) = (plan.table.column("v").unwrap().id.0, vec![b'x'; LARGE]);
     let each = (1..=versions).map(|counter| version(counter, &[(id, &value, Expiry::Never)]));
     (plan.key, RowCopy::Siblings(row(versions, each.collect())))
@@ -49,8 +47,7 @@ fn large_row(fixture: &Fixture, key: usize, versions: u64) -> (RowKey, RowCopy) 
 /// Selects from a large row. Returns the exceeded budget, and checks the size of the output.
 fn select(selection: &str, versions: u64) -> Option<Resource> {
     let fixture = fixture();
-    let plan = fixture.plan(&format!("SELECT {selection} FROM t WHERE k = 1"));
-    let Ok(Plan::ReadRow(plan)) = plan else { panic!("{plan:?}") };
+    let plan = one_read(fixture.plan(&format!("SELECT {selection} FROM t WHERE k = 1")));
     let ((key, row), mut cells) = (large_row(&fixture, 1, versions), Cells::default());
     let outcome = plan.answer.write(&mut cells, &key, &row);
     assert!(cells.bytes() <= LIMIT, "{} bytes were written", cells.bytes());
@@ -161,8 +158,7 @@ fn intermediate_values_are_bounded() {
 fn the_work_of_a_scan_is_bounded_in_proportion_to_the_data() {
     let fixture = fixture();
     let scan = |selection: &str, value: &[u8]| {
-        let plan = fixture.plan(&format!("SELECT {selection} FROM t"));
-        let Ok(Plan::ReadPartition(mut plan)) = plan else { panic!("{plan:?}") };
+        let mut plan = fixture.page(&format!("SELECT {selection} FROM t"), 0, None);
         let id = plan.table.column("v").unwrap().id.0;
         let stored = RowCopy::Siblings(row(1, vec![version(1, &[(id, value, Expiry::Never)])]));
         let rows = (0..50).map(|key| (large_row(&fixture, key, 1).0.into(), stored.clone()));

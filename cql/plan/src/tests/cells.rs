@@ -5,8 +5,7 @@ use repair::cells::{ListEnd, Row, WriteStamp, list_path};
 use repair::version::Expiry;
 use schema::RowCopy;
 
-use crate::Plan;
-use crate::fixture::{DecodedResult, Fixture, NOW_US, shown};
+use crate::fixture::{DecodedResult, Fixture, NOW_US, one_read, shown_row, specs};
 
 const NEVER: Expiry = Expiry::Never;
 
@@ -25,14 +24,12 @@ impl Bags {
     }
 
     fn id(&self, column: &str) -> u32 {
-        self.fixture.snapshot.table("app", "sacks").unwrap().column(column).unwrap().id.0
+        self.fixture.column_id("sacks", column)
     }
 
     fn show(&self, selections: &str, row: &Row) -> DecodedResult {
         let text = format!("SELECT {selections} FROM sacks WHERE k = 1");
-        let Ok(Plan::ReadRow(plan)) = self.fixture.plan(&text) else { panic!("{text}") };
-        let row = RowCopy::Cells(row.clone());
-        shown(plan.answer.columns(), |out| plan.answer.write(out, &plan.key, &row).unwrap())
+        shown_row(&one_read(self.fixture.plan(&text)), &RowCopy::Cells(row.clone()))
     }
 }
 
@@ -101,11 +98,7 @@ fn collections_are_put_together_in_the_order_of_their_types() {
 
 #[test]
 fn elements_have_write_times_and_ttls_of_their_own() {
-    let mut bags = Bags::new();
-    let tables = &mut bags.fixture.snapshot.keyspaces.get_mut("app").unwrap().tables;
-    let table = std::sync::Arc::make_mut(tables.get_mut("bags").unwrap());
-    table.conflict = schema::Conflict::Lww;
-    let table = std::sync::Arc::new(table.clone());
+    let fixture = Fixture::new().make_lww("bags");
     for (selections, kind) in [
         ("writetime(s)", "list<bigint>"),
         ("ttl(m)", "list<int>"),
@@ -113,15 +106,7 @@ fn elements_have_write_times_and_ttls_of_their_own() {
         ("ttl(v)", "int"),
     ] {
         let text = format!("SELECT {selections} FROM bags WHERE k = 1");
-        let Ok(sql::Statement::Select(select)) = sql::parse(&text) else { panic!("{text}") };
-        let markers = crate::bind::Markers::none();
-        let shown = crate::project::Projection::new(&table, &select.selections, &markers).unwrap();
-        let wanted = [wire::ColumnSpec {
-            keyspace: &table.keyspace,
-            table: &table.name,
-            name: selections,
-            ty: &kind.parse().unwrap(),
-        }];
-        assert_eq!(shown.columns, wire::Columns::new(&wanted), "{selections}");
+        let columns = specs(fixture.prepare(&text).unwrap().columns());
+        assert_eq!(columns, [(selections.to_owned(), kind.parse().unwrap())]);
     }
 }

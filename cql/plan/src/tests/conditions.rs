@@ -14,7 +14,7 @@ use repair::version::{Actor, EpochSource, Minter, SafeRule, Siblings, stamp};
 use ring::StoreId;
 use schema::{Conflict, ReplicaMutation, RowCopy, RowKey};
 
-use crate::fixture::{Fixture, NOW_US, Sent, changes_of, shown};
+use crate::fixture::{Fixture, NOW_US, Sent, changes_of, shown, shown_row};
 use crate::{BindContext, ConditionalPlan, Decision, FoundRows, Plan, PlanError};
 
 const MODES: [&str; 3] = ["siblings", "lww", "merge"];
@@ -93,10 +93,7 @@ impl Replica {
                 let static_row = plan.answer.static_row_of(&plan.key);
                 plan.answer.set_static_row(static_row.and_then(|key| self.fetch(&key)));
                 let row = self.fetch(&plan.key).unwrap_or_else(|| RowCopy::new(self.conflict));
-                let write = |out: &mut wire::RowsWriter<'_>| {
-                    plan.answer.write(out, &plan.key, &row).unwrap();
-                };
-                shown(plan.answer.columns(), write).texts().join("; ")
+                shown_row(&plan, &row).texts().join("; ")
             }
             plain => {
                 self.write_plain(plain);

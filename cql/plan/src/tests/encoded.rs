@@ -1,7 +1,5 @@
 //! Tests that rows which stay encoded or are skipped give the same pages as decoded rows.
 
-use std::num::NonZeroU32;
-
 use bytes::Bytes;
 use proptest::prelude::*;
 use repair::cells::{Expiry, Row, WriteStamp};
@@ -10,7 +8,7 @@ use ring::Token;
 use schema::{Conflict, Order, PageRows, RowCopy, RowKey, RowList, TableEpoch};
 
 use crate::fixture::{Fixture, NOW_US, row, shown, small, version};
-use crate::{BindContext, PageOp, Plan, ReadPartitionPlan};
+use crate::{PageOp, ReadPartitionPlan};
 
 const STATEMENTS: [&str; 6] = [
     "SELECT c, v, q, w, p FROM series WHERE p = 1 AND q = 2",
@@ -51,7 +49,7 @@ impl Series {
         fixture.define("ALTER TABLE app.series DROP x");
         let id = |name: &str| table.column(name).unwrap().id.0;
         let mut series = Self { fixture, conflict: table.conflict, rows: Vec::new() };
-        let tested = series.plan(STATEMENTS[0], 1, None).page.partition().unwrap().clone();
+        let tested = series.fixture.page(STATEMENTS[0], 1, None).page.partition().unwrap().clone();
         let epoch = TableEpoch::of_key(tested.as_bytes()).unwrap();
         let other = b"\0\x04\0\0\0\x07\0".repeat(2);
         for (c, writes) in (0..0x8000_0000_u32).rev().map(u32::to_be_bytes).zip(rows) {
@@ -61,15 +59,6 @@ impl Series {
         }
         series.rows.sort();
         series
-    }
-
-    fn plan(&self, text: &str, size: u32, paging_state: Option<&[u8]>) -> ReadPartitionPlan {
-        let page_size = NonZeroU32::new(size);
-        let request = BindContext { page_size, paging_state, ..self.fixture.request() };
-        match self.fixture.plan_of(text, &[], &request) {
-            Ok(Plan::ReadPartition(plan)) => *plan,
-            other => panic!("{text}: {other:?}"),
-        }
     }
 
     fn within(&self, range: &schema::KeyRange, order: Order) -> Vec<(Bytes, Bytes)> {
@@ -106,7 +95,8 @@ impl Series {
     fn pages(&self, text: &str, size: u32, decodes: bool) -> Vec<Vec<String>> {
         let (mut pages, mut state) = (Vec::new(), None::<Vec<u8>>);
         loop {
-            let ReadPartitionPlan { mut page, order, .. } = self.plan(text, size, state.as_deref());
+            let ReadPartitionPlan { mut page, order, .. } =
+                self.fixture.page(text, size, state.as_deref());
             while let Some((rows, resume_after)) = self.round(&page, order) {
                 if decodes {
                     page.on_rows(rows.decode().unwrap(), resume_after).unwrap();
@@ -186,7 +176,7 @@ fn a_page_of_plain_rows_allocates_nothing_per_row() {
     let inserted = [Part::Marker, Part::Value("v"), Part::Null("w")].map(|it| (it, Expiry::Never));
     for is_lww in [true, false] {
         let series = Series::new(is_lww, &vec![inserted.to_vec(); 500]);
-        let mut page = series.plan(STATEMENTS[0], 5_000, None).page;
+        let mut page = series.fixture.page(STATEMENTS[0], 5_000, None).page;
         let (rows, _) = series.round(&page, Order::Forward).unwrap();
         let allocations = allocation_counter::measure(|| page.on_page(rows, None).unwrap());
         assert_eq!((page.rows_read(), page.deleted()), (500, 0));
@@ -198,7 +188,7 @@ fn a_page_of_plain_rows_allocates_nothing_per_row() {
 #[test]
 fn skipped_rows_count_as_deleted_rows() {
     let series = Series::new(true, &vec![Vec::new(); 500]);
-    let mut page = series.plan(STATEMENTS[0], 10, None).page;
+    let mut page = series.fixture.page(STATEMENTS[0], 10, None).page;
     let (rows, resume_after) = series.round(&page, Order::Forward).unwrap();
     page.on_page(rows, resume_after).unwrap();
     series.skip(&mut page, Order::Forward);
@@ -212,7 +202,7 @@ fn a_row_with_a_wrong_checksum_is_an_error() {
         let mut row = series.rows[0].1.to_vec();
         *row.iter_mut().nth_back(4).unwrap() ^= 1;
         series.rows[0].1 = row.into();
-        let mut page = series.plan(STATEMENTS[3], 10, None).page;
+        let mut page = series.fixture.page(STATEMENTS[3], 10, None).page;
         let (rows, _) = series.round(&page, Order::Forward).unwrap();
         assert!(matches!(page.on_page(rows, None), Err(crate::PlanError::UnreadableRow(_))));
     }

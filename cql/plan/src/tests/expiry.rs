@@ -2,9 +2,8 @@
 
 use repair::cells::{Row, WriteStamp};
 use repair::version::{Change, ColumnChange, Expiry};
-use schema::{ReplicaMutation, RowChange};
 
-use crate::fixture::{Fixture, NOW_US, Sent, changes_of, one_write};
+use crate::fixture::{Fixture, NOW_US, Sent, cells, one_write};
 
 const AFTER_A_MINUTE: Expiry = Expiry::At(NOW_US + 60_000_000);
 
@@ -52,16 +51,8 @@ fn an_update_applies_the_default_ttl_to_the_columns_it_sets() {
 #[test]
 fn the_default_ttl_applies_to_cells_but_not_tombstones() {
     let fixture = fixture("lww");
-    let cells = |text: &str| {
-        let writes = changes_of(fixture.plan(text)).writes;
-        match writes[0].changes.as_slice() {
-            [RowChange { change: ReplicaMutation::Cells { operand, .. }, .. }] => {
-                Row::decode(operand).unwrap()
-            }
-            other => panic!("{other:?}"),
-        }
-    };
-    let id = fixture.snapshot.table("app", "fleeting").unwrap().column("v").unwrap().id.0;
+    let cells = |text: &str| cells(fixture.plan(text));
+    let id = fixture.column_id("fleeting", "v");
     let stamp = WriteStamp { timestamp: NOW_US + 1, operation: fixture.request().operation };
     let mut wanted = Row::default();
     wanted.mark(stamp, AFTER_A_MINUTE);

@@ -1,16 +1,14 @@
 //! Tests which rows pass a filter, and the errors without ALLOW FILTERING.
 
-use std::num::NonZeroU32;
-
 use bytes::Bytes;
 use repair::version::Expiry;
-use schema::{RowCopy, RowKey};
+use schema::RowCopy;
 use sql::{Statement, Test};
 use types::CqlType;
 
 use crate::bind::{BoundValues, Markers};
-use crate::fixture::{Fixture, Sent, row, shown, version};
-use crate::{BindContext, Plan, PlanError, ReadPartitionPlan};
+use crate::fixture::{Fixture, Sent, one_read, row, shown, shown_row, version};
+use crate::{Plan, PlanError, ReadPartitionPlan};
 
 /// A table with single-letter column names, and its rows.
 struct Stored {
@@ -78,10 +76,7 @@ impl Stored {
                 let found = self.rows.iter().find(|(key, _)| key == plan.key.as_bytes());
                 let nothing = RowCopy::Siblings(row(0, Vec::new()));
                 let row = found.map_or(&nothing, |(_, row)| row);
-                let write = |out: &mut wire::RowsWriter<'_>| {
-                    plan.answer.write(out, &plan.key, row).unwrap();
-                };
-                shown(plan.answer.columns(), write).texts()
+                shown_row(&plan, row).texts()
             }
             other => panic!("{text}: {other:?}"),
         };
@@ -249,12 +244,10 @@ fn selecting_the_context_does_not_bypass_the_filter() {
     let stored = sample();
     let text = "SELECT context(), c FROM all WHERE a = 1 AND b = 1 AND c = 1 AND d = 1 AND t = 'z' \
         ALLOW FILTERING";
-    let Ok(Plan::ReadRow(plan)) = stored.fixture.plan(text) else { panic!("a row") };
-    let key = RowKey::read(stored.rows[0].0.clone()).unwrap();
+    let plan = one_read(stored.fixture.plan(text));
     let nothing = RowCopy::Siblings(row(1, Vec::new()));
     for row in [&stored.rows[0].1, &nothing] {
-        let rows = shown(plan.answer.columns(), |out| plan.answer.write(out, &key, row).unwrap());
-        assert_eq!(rows.texts(), [""; 0]);
+        assert_eq!(shown_row(&plan, row).texts(), [""; 0]);
     }
 }
 
@@ -264,16 +257,10 @@ fn selecting_the_context_does_not_bypass_the_filter() {
 fn a_search_pauses_with_an_empty_page() {
     let stored = sample();
     let text = "SELECT c, d FROM all WHERE n = 20 ALLOW FILTERING";
-    let page_size = NonZeroU32::new(10);
     let mut state: Option<Vec<u8>> = None;
     let mut found = Vec::new();
     for at in 0..=stored.rows.len() {
-        let request =
-            BindContext { page_size, paging_state: state.as_deref(), ..stored.fixture.request() };
-        let Ok(Plan::ReadPartition(plan)) = stored.fixture.plan_of(text, &[], &request) else {
-            panic!("a page")
-        };
-        let mut page = plan.page;
+        let mut page = stored.fixture.page(text, 10, state.as_deref()).page;
         assert!(page.is_searching() && !page.on_late(), "it has read nothing");
         let round = page.next_round().unwrap();
         let next = stored.rows.iter().find(|(key, _)| round.range.contains(key)).cloned();

@@ -8,7 +8,6 @@ mod pushdown;
 mod rounds;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::num::NonZeroU32;
 
 use bytes::Bytes;
 use repair::version::{EpochSource, Minter, SafeRule, Siblings, stamp};
@@ -227,9 +226,7 @@ impl Indexed {
         let (mut pages, mut state) = (Vec::new(), None::<Vec<u8>>);
         while pages.is_empty() || state.is_some() {
             assert!(pages.len() < 1_000, "too many pages");
-            let (page_size, paging_state) = (NonZeroU32::new(size), state.as_deref());
-            let request = BindContext { page_size, paging_state, ..self.fixture.request() };
-            let page = self.read(self.plan_of(text, &[], &request), server, is_late);
+            let page = self.read(self.fixture.page(text, size, state.as_deref()), server, is_late);
             state = page.clone().finish().paging_state().map(<[u8]>::to_vec);
             pages.push(texts(page));
         }

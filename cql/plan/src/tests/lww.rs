@@ -4,9 +4,8 @@ use bytes::Bytes;
 use proptest::prelude::*;
 use repair::cells::{ListEnd, Ranges, Row, WriteStamp, list_path};
 use repair::version::Expiry;
-use schema::{ReplicaMutation, RowChange};
 
-use crate::fixture::{Fixture, NOW_US, Sent, changes_of, one_write};
+use crate::fixture::{Fixture, NOW_US, Sent, cells, changes_of, one_operand, one_write};
 use crate::{BindContext, Plan, PlanError};
 
 /// The stamp of a statement without an explicit timestamp.
@@ -20,26 +19,6 @@ fn fixture() -> Fixture {
     Fixture::new().make_lww("t").make_lww("bags").make_lww("lines")
 }
 
-/// The only operand that a plan writes, and its key.
-fn operand(plan: Result<Plan, PlanError>) -> (Bytes, Bytes) {
-    let writes = changes_of(plan).writes;
-    assert_eq!(writes.len(), 1);
-    match writes[0].changes.as_slice() {
-        [RowChange { change: ReplicaMutation::Cells { key, operand }, .. }] => {
-            (key.clone(), operand.clone())
-        }
-        other => panic!("{other:?}"),
-    }
-}
-
-fn cells(plan: Result<Plan, PlanError>) -> Row {
-    Row::decode(&operand(plan).1).unwrap()
-}
-
-fn id(fixture: &Fixture, table: &str, column: &str) -> u32 {
-    fixture.snapshot.table("app", table).unwrap().column(column).unwrap().id.0
-}
-
 /// Returns the key that this INSERT writes in the equivalent siblings table.
 fn key(insert: &str) -> Bytes {
     one_write(Fixture::new().plan(insert)).key.as_bytes().clone()
@@ -49,11 +28,11 @@ fn key(insert: &str) -> Bytes {
 fn an_insert_is_a_marker_and_a_cell_for_each_column_that_it_names() {
     let fixture = fixture();
     let insert = "INSERT INTO t (k, v, w) VALUES (1, 'x', null)";
-    let (at_key, operand) = operand(fixture.plan(insert));
+    let (at_key, operand) = one_operand(fixture.plan(insert));
     let mut wanted = Row::default();
     wanted.mark(STAMP, Expiry::Never);
-    wanted.set(id(&fixture, "t", "v"), STAMP, Expiry::Never, Some("x".into()));
-    wanted.set(id(&fixture, "t", "w"), STAMP, Expiry::Never, None);
+    wanted.set(fixture.column_id("t", "v"), STAMP, Expiry::Never, Some("x".into()));
+    wanted.set(fixture.column_id("t", "w"), STAMP, Expiry::Never, None);
     assert_eq!(Row::decode(&operand).unwrap(), wanted);
     assert_eq!(at_key, key(insert));
 
@@ -62,7 +41,7 @@ fn an_insert_is_a_marker_and_a_cell_for_each_column_that_it_names() {
     let end = Expiry::At(NOW_US + 10_000_000);
     let mut wanted = Row::default();
     wanted.mark(STAMP, end);
-    wanted.set(id(&fixture, "t", "w"), STAMP, end, Some(Bytes::from_static(&[0, 0, 0, 7])));
+    wanted.set(fixture.column_id("t", "w"), STAMP, end, Some(Bytes::from_static(&[0, 0, 0, 7])));
     assert_eq!(cells(fixture.plan_with(text, &sent)), wanted);
 }
 
@@ -71,8 +50,9 @@ fn an_update_is_cells_without_a_marker_and_null_has_no_expiry() {
     let fixture = fixture();
     let text = "UPDATE t USING TTL 10 SET v = 'x', w = null WHERE k = 1";
     let mut wanted = Row::default();
-    wanted.set(id(&fixture, "t", "v"), STAMP, Expiry::At(NOW_US + 10_000_000), Some("x".into()));
-    wanted.set(id(&fixture, "t", "w"), STAMP, Expiry::Never, None);
+    let end = Expiry::At(NOW_US + 10_000_000);
+    wanted.set(fixture.column_id("t", "v"), STAMP, end, Some("x".into()));
+    wanted.set(fixture.column_id("t", "w"), STAMP, Expiry::Never, None);
     assert_eq!(cells(fixture.plan(text)), wanted);
     let nothing = fixture.plan_with("UPDATE t SET v = ? WHERE k = 1", &[Sent::Unset]);
     assert!(matches!(nothing, Ok(Plan::Nothing)));
@@ -86,8 +66,8 @@ fn a_delete_is_blind() {
     assert_eq!(cells(fixture.plan("DELETE FROM t WHERE k = 1")), row);
     let columns = cells(fixture.plan("DELETE v, tags FROM t WHERE k = 1"));
     let mut wanted = Row::default();
-    wanted.set(id(&fixture, "t", "v"), STAMP, Expiry::Never, None);
-    wanted.reset(id(&fixture, "t", "tags"), STAMP);
+    wanted.set(fixture.column_id("t", "v"), STAMP, Expiry::Never, None);
+    wanted.reset(fixture.column_id("t", "tags"), STAMP);
     assert_eq!(columns, wanted);
     let row_of_lines = cells(fixture.plan("DELETE FROM lines WHERE p = 1 AND c = 2 AND d = 'x'"));
     assert_eq!(row_of_lines, row);
@@ -99,7 +79,7 @@ fn the_statement_s_timestamp_wins_over_the_client_s_and_that_over_the_server_s()
     let client = BindContext { client_timestamp_us: Some(77), ..fixture.request() };
     let timestamp = |text: &str, request: &BindContext<'_>, sent: &[Sent<'_>]| {
         let row = cells(fixture.plan_of(text, sent, request));
-        row.cell(id(&fixture, "t", "v"), 0).unwrap().stamp
+        row.cell(fixture.column_id("t", "v"), 0).unwrap().stamp
     };
     let plain = "UPDATE t SET v = 'x' WHERE k = 1";
     let stamped = "UPDATE t USING TIMESTAMP ? SET v = 'x' WHERE k = 1";
@@ -153,7 +133,7 @@ fn using_context_and_returning_are_refused_on_lww_tables() {
 #[test]
 fn collections_are_overwritten_by_a_reset_and_their_elements() {
     let fixture = fixture();
-    let column = |name| id(&fixture, "bags", name);
+    let column = |name| fixture.column_id("bags", name);
     let text = "UPDATE bags SET s = {'b', 'a'}, m = {'x': 1}, l = ['p', 'q'], f = {'a'} \
                 WHERE k = 1";
     let mut wanted = Row::default();
@@ -186,7 +166,7 @@ fn collections_are_overwritten_by_a_reset_and_their_elements() {
 #[test]
 fn elements_are_added_and_removed_individually() {
     let fixture = fixture();
-    let column = |name| id(&fixture, "bags", name);
+    let column = |name| fixture.column_id("bags", name);
     let (never, end) = (Expiry::Never, Expiry::At(NOW_US + 1_000_000));
     let value = |n: u8| Some(Bytes::from(vec![0, 0, 0, n]));
     let put = |row: &mut Row, name, path: &'static str, expiry, value| {
@@ -238,7 +218,7 @@ proptest! {
         let fixture = fixture();
         let clause = relation.as_ref().map_or("", |(text, ..)| text);
         let text = format!("DELETE FROM lines USING TIMESTAMP 5 WHERE p = 1 {clause}");
-        let (partition, operand) = operand(fixture.plan(&text));
+        let (partition, operand) = one_operand(fixture.plan(&text));
         let ranges = Ranges::decode(&operand).unwrap();
         for c in -4..4 {
             let row = key(&format!("INSERT INTO lines (p, c, d) VALUES (1, {c}, 'x')"));

@@ -6,51 +6,23 @@ use bytes::Bytes;
 use repair::version::Expiry;
 use schema::{KeyRange, Order, RowCopy};
 
-use super::walks::Stored;
-use crate::fixture::{Fixture, NOW_US, hex, one_write, row, shown, values, version};
+use super::walks::{Row, Stored};
+use crate::fixture::{Fixture, NOW_US, hex, row, shown, values, version};
 use crate::{
-    BindContext, DamagedKey, Guardrail, Guardrails, Page, PageOp, Plan, PlanError,
-    ReadPartitionPlan, SealError,
+    BindContext, DamagedKey, Guardrail, Guardrails, Page, PageOp, Plan, PlanError, SealError,
 };
 
 impl Stored {
-    /// Builds rows with c = 0, 1, … and the given number of versions each. `v` is `c.version`.
+    /// Builds the CQL partition 1, with c = 0, 1, … and the given number of versions each.
     fn partition(versions: &[usize]) -> Self {
-        let fixture = Fixture::new();
-        let v = fixture.snapshot.table("app", "lines").unwrap().column("v").unwrap().id.0;
-        let stored = |(c, count): (usize, &usize)| {
-            let insert = format!("INSERT INTO lines (p, c, d) VALUES (1, {c}, 'x')");
-            let write = one_write(fixture.plan(&insert));
-            let one = |n: usize| {
-                let value = format!("{c}.{n}");
-                version(n as u64 + 1, &[(v, value.as_bytes(), Expiry::Never)])
-            };
-            let row = row(9, (0..*count).map(one).collect());
-            (write.key.as_bytes().clone(), RowCopy::Siblings(row))
-        };
-        let mut rows: Vec<_> = versions.iter().enumerate().map(stored).collect();
-        rows.sort_by(|one, other| one.0.cmp(&other.0));
-        Self { fixture, rows }
+        let row = |(c, &versions)| Row { p: 1, c, d: "x".to_owned(), versions };
+        Self::new(&(0..).zip(versions).map(row).collect())
     }
 
     /// Returns one page and its number of rounds. Each round returns at most `round_max` rows.
     fn page(&self, text: &str, size: u32, state: Option<&[u8]>, round_max: usize) -> (Page, usize) {
-        let page_size = NonZeroU32::new(size);
-        let request = BindContext { page_size, paging_state: state, ..self.fixture.request() };
-        let Ok(Plan::ReadPartition(plan)) = self.fixture.plan_of(text, &[], &request) else {
-            panic!("{text}")
-        };
-        let ReadPartitionPlan { order, mut page, .. } = *plan;
-        let mut rounds = 0;
-        while let Some(round) = page.next_round() {
-            assert!(round.rows_max > 0 && !round.range.is_empty());
-            let most = round_max.min(round.rows_max as usize);
-            let (rows, resume_after) = self.answer(&round.range, order, most);
-            page.on_rows(rows, resume_after).unwrap();
-            rounds += 1;
-            assert!(rounds < 1_000, "too many rounds");
-        }
-        (page.finish(), rounds)
+        let (page, rounds) = self.page_with(text, size, state, (round_max, false));
+        (page, rounds.len())
     }
 }
 
@@ -99,7 +71,7 @@ fn a_full_last_page_is_followed_by_an_empty_one() {
         (&format!("{text} ORDER BY c ASC"), 5, &[5, 5, 0]),
         (&format!("{text} AND c IN (1, 2)"), 2, &[2, 0]),
         (&format!("{text} AND c = 1 AND d = 'x'"), 1, &[1, 0]),
-        (&format!("{text} AND v > '5' ALLOW FILTERING"), 5, &[5, 0]),
+        (&format!("{text} AND v > '1.5' ALLOW FILTERING"), 5, &[5, 0]),
         (&format!("{text} GROUP BY c"), 5, &[5, 5, 0]),
         (&format!("{text} GROUP BY c LIMIT 10"), 5, &[5, 5]),
         (&format!("{text} GROUP BY p"), 1, &[1, 0]),
@@ -151,19 +123,15 @@ fn an_unpaged_request_returns_all_rows_or_an_error() {
     let (page, rounds) = stored.page(text, 0, None, 100);
     assert_eq!((texts(&page).len(), page.paging_state(), rounds), (10, None, 3));
     stored.fixture.limits.result_bytes_max = 40;
-    let request = BindContext { page_size: None, ..stored.fixture.request() };
-    let Ok(Plan::ReadPartition(plan)) = stored.fixture.plan_of(text, &[], &request) else {
-        panic!("a range")
-    };
     let (rows, _) = stored.answer(&KeyRange::all(), Order::Forward, 10);
-    let mut page = plan.page;
+    let mut page = stored.fixture.page(text, 0, None).page;
     assert_eq!(page.on_rows(rows, None), Err(PlanError::ResultTooLong { max: 40 }));
 }
 
 #[test]
 fn a_page_of_large_values_ends_early() {
     let mut stored = Stored::partition(&[1; 4]);
-    let v = stored.fixture.snapshot.table("app", "lines").unwrap().column("v").unwrap().id.0;
+    let v = stored.fixture.column_id("lines", "v");
     let great = vec![b'x'; 3 << 20];
     for (_, row_) in &mut stored.rows {
         *row_ = RowCopy::Siblings(row(1, vec![version(1, &[(v, &great, Expiry::Never)])]));
@@ -181,7 +149,7 @@ fn the_first_row_behind_many_deleted_ones_is_found_in_few_rounds() {
         let stored = Stored::partition(&versions);
         let (page, rounds) =
             stored.page("SELECT v FROM lines WHERE p = 1 LIMIT 1", 100, None, 9_999);
-        assert_eq!(texts(&page), ["0.0"], "behind {deleted}");
+        assert_eq!(texts(&page), ["1.0.x.0"], "behind {deleted}");
         assert!(rounds <= rounds_max, "{rounds} rounds for {deleted}");
     }
 }
@@ -189,15 +157,7 @@ fn the_first_row_behind_many_deleted_ones_is_found_in_few_rounds() {
 #[test]
 fn a_page_at_its_deadline_returns_its_rows_unless_it_is_empty() {
     let stored = Stored::partition(&[1, 0, 0, 0, 1]);
-    let begin = |size| {
-        let page_size = NonZeroU32::new(size);
-        let request = BindContext { page_size, ..stored.fixture.request() };
-        let text = "SELECT v FROM lines WHERE p = 1";
-        let Ok(Plan::ReadPartition(plan)) = stored.fixture.plan_of(text, &[], &request) else {
-            panic!("a range")
-        };
-        plan.page
-    };
+    let begin = |size| stored.fixture.page("SELECT v FROM lines WHERE p = 1", size, None).page;
     let round = |page: &mut PageOp, rows_max| {
         let range = page.next_round().unwrap().range;
         let (rows, resume_after) = stored.answer(&range, Order::Forward, rows_max);
@@ -208,9 +168,9 @@ fn a_page_at_its_deadline_returns_its_rows_unless_it_is_empty() {
     round(&mut page, 2);
     assert!(page.on_late() && page.next_round().is_none() && !page.extends_deadline());
     let page = page.finish();
-    assert_eq!(texts(&page), ["4.0"]);
+    assert_eq!(texts(&page), ["1.4.x.0"]);
     let (rest, _) = stored.page("SELECT v FROM lines WHERE p = 1", 10, page.paging_state(), 100);
-    assert_eq!(texts(&rest), ["0.0"]);
+    assert_eq!(texts(&rest), ["1.0.x.0"]);
     let mut whole = begin(0);
     round(&mut whole, 1);
     assert!(
@@ -275,12 +235,7 @@ const GOLDEN_STATE: &str = concat!(
 
 #[test]
 fn a_key_that_cannot_be_read_is_an_error_and_not_a_panic() {
-    let stored = Stored::partition(&[]);
-    let Ok(Plan::ReadPartition(plan)) = stored.fixture.plan("SELECT v FROM lines WHERE p = 1")
-    else {
-        panic!("a range")
-    };
-    let mut page: PageOp = plan.page;
+    let mut page = Fixture::new().page("SELECT v FROM lines WHERE p = 1", 0, None).page;
     let stored = RowCopy::Siblings(row(1, vec![version(1, &[])]));
     let taken = page.on_rows(vec![(Bytes::from_static(b"short"), stored)], None);
     assert_eq!(taken, Err(PlanError::Damaged(DamagedKey { len: 5 })));
@@ -309,11 +264,7 @@ fn a_page_warns_about_large_partitions_and_many_deleted_rows() {
     for of in guardrails {
         let mut stored = Stored::partition(&[1, 0, 0, 1]);
         of(&mut stored.fixture.limits.guardrails).max = 1;
-        let Ok(Plan::ReadPartition(mut plan)) =
-            stored.fixture.plan("SELECT v FROM lines WHERE p = 1")
-        else {
-            panic!("a read of a partition")
-        };
+        let mut plan = stored.fixture.page("SELECT v FROM lines WHERE p = 1", 0, None);
         let (rows, resume_after) =
             stored.answer(&plan.page.next_round().unwrap().range, Order::Forward, 9);
         let refused = plan.page.on_rows(rows, resume_after);

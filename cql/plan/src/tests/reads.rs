@@ -6,32 +6,19 @@ use schema::{RowCopy, RowKey};
 use types::{Consistency, CqlType};
 
 use crate::fixture::{
-    DecodedResult, Fixture, NOW_US, Sent, dot, one_write, row, shown, specs, version,
+    DecodedResult, Fixture, NOW_US, Sent, dot, one_read, one_write, row, shown, shown_row, specs,
+    version,
 };
-use crate::{DamagedKey, Plan, PlanError, ReadRowPlan};
-
-fn read(fixture: &Fixture, text: &str) -> ReadRowPlan {
-    match fixture.plan(text) {
-        Ok(Plan::ReadRow(plan)) => *plan,
-        other => panic!("{text}: {other:?}"),
-    }
-}
+use crate::{DamagedKey, PlanError};
 
 /// Returns the result that a client sees for a stored row.
 fn show(fixture: &Fixture, text: &str, stored: &Siblings) -> DecodedResult {
-    let plan = read(fixture, text);
-    let stored = RowCopy::Siblings(stored.clone());
-    shown(plan.answer.columns(), |out| plan.answer.write(out, &plan.key, &stored).unwrap())
-}
-
-/// The id of a column of `app.t`.
-fn id(fixture: &Fixture, column: &str) -> u32 {
-    fixture.snapshot.table("app", "t").unwrap().column(column).unwrap().id.0
+    shown_row(&one_read(fixture.plan(text)), &RowCopy::Siblings(stored.clone()))
 }
 
 /// Two versions: an old one with both columns, a new one without `w`.
 fn two_versions(fixture: &Fixture) -> Siblings {
-    let (v, w) = (id(fixture, "v"), id(fixture, "w"));
+    let (v, w) = (fixture.column_id("t", "v"), fixture.column_id("t", "w"));
     let until = Expiry::At(NOW_US + 1_500_000);
     let old = version(1, &[(v, b"old", Expiry::Never), (w, &[0, 0, 0, 7], until)]);
     row(2, vec![old, version(2, &[(v, b"new", until)])])
@@ -110,7 +97,7 @@ fn a_version_shows_its_write_time_and_writer() {
 #[test]
 fn expired_data_is_not_shown() {
     let fixture = Fixture::new();
-    let (v, w) = (id(&fixture, "v"), id(&fixture, "w"));
+    let (v, w) = (fixture.column_id("t", "v"), fixture.column_id("t", "w"));
     let over = Expiry::At(NOW_US);
     let gone = Version { marker: Some(over), ..version(1, &[(v, b"gone", over)]) };
     let part = version(2, &[(v, b"x", Expiry::Never), (w, &[0; 4], over)]);
@@ -159,9 +146,7 @@ fn a_limit_cuts_within_a_row_and_counts_do_not_change() {
     let prepared = fixture.prepare(bound).unwrap();
     assert_eq!(specs(prepared.markers()), [("[limit]".to_owned(), CqlType::Int)]);
     for (sent, count) in [(Sent::Bytes(&[0, 0, 0, 1]), 1), (Sent::Unset, 2)] {
-        let Ok(Plan::ReadRow(plan)) = fixture.plan_with(bound, &[sent]) else { panic!("{sent:?}") };
-        let result =
-            shown(plan.answer.columns(), |out| plan.answer.write(out, &plan.key, &stored).unwrap());
+        let result = shown_row(&one_read(fixture.plan_with(bound, &[sent])), &stored);
         assert_eq!(result.rows.len(), count);
     }
 }
@@ -178,15 +163,13 @@ fn count_counts_versions() {
 #[test]
 fn a_read_carries_what_the_replicas_need() {
     let fixture = Fixture::new();
-    let plan = read(&fixture, "SELECT v FROM t WHERE k = 1 USING CONSISTENCY EACH_QUORUM");
+    let plan = one_read(fixture.plan("SELECT v FROM t WHERE k = 1 USING CONSISTENCY EACH_QUORUM"));
     assert_eq!((plan.level, plan.at_least), (Consistency::EachQuorum, None));
     assert_eq!(plan.key.partition_key(), [0, 0, 0, 1]);
     let context = show(&fixture, "SELECT context() FROM t WHERE k = 1", &row(3, vec![]));
     let context = context.rows[0][0].clone().unwrap();
     let text = "SELECT v FROM t WHERE k = 1 USING CONTEXT ?";
-    let Ok(Plan::ReadRow(plan)) = fixture.plan_with(text, &[Sent::Bytes(&context)]) else {
-        panic!("a read")
-    };
+    let plan = one_read(fixture.plan_with(text, &[Sent::Bytes(&context)]));
     assert_eq!(plan.at_least, Some(VersionVector::from_iter([dot(3)])));
 }
 
@@ -203,7 +186,7 @@ fn a_paging_state_for_one_row_is_refused() {
 #[test]
 fn a_key_of_another_form_is_an_error_and_not_a_panic() {
     let fixture = Fixture::new();
-    let plan = read(&fixture, "SELECT * FROM lines WHERE p = 1 AND c = 2 AND d = 'x'");
+    let plan = one_read(fixture.plan("SELECT * FROM lines WHERE p = 1 AND c = 2 AND d = 'x'"));
     let stored = RowCopy::Siblings(row(1, vec![version(1, &[])]));
     let good = plan.key.as_bytes();
     let bad = [good.slice(..good.len() - 1), [good.as_ref(), &[0]].concat().into()];
@@ -263,7 +246,7 @@ proptest! {
         sample in prop::collection::vec(sample(), 0..6), limit in 1..7_usize,
     ) {
         let fixture = Fixture::new();
-        let v = id(&fixture, "v");
+        let v = fixture.column_id("t", "v");
         let versions = (1..).zip(&sample).map(|(counter, sample)| sample.stored(v, counter)).collect();
         let stored = row(9, versions);
         let mut living: Vec<_> = sample.iter().filter(|sample| sample.is_living()).collect();
@@ -296,7 +279,7 @@ proptest! {
         let sent = [&p_bytes[..], &c_bytes, d.as_bytes()];
         let cells = |text: &str, sent: &[&[u8]]| {
             let sent: Vec<_> = sent.iter().map(|bytes| Sent::Bytes(bytes)).collect();
-            let Ok(Plan::ReadRow(plan)) = fixture.plan_with(text, &sent) else { panic!("{text}") };
+            let plan = one_read(fixture.plan_with(text, &sent));
             let stored = RowCopy::Siblings(row(1, vec![version(1, &[])]));
             let key = RowKey::read(plan.key.as_bytes().clone()).unwrap();
             let result =

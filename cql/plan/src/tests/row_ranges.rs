@@ -4,15 +4,8 @@ use proptest::prelude::*;
 use schema::KeyRange;
 use types::Order;
 
+use crate::Plan;
 use crate::fixture::{Fixture, Sent, changes_of, one_write, specs};
-use crate::{Plan, ReadPartitionPlan};
-
-fn row_range(fixture: &Fixture, text: &str) -> ReadPartitionPlan {
-    match fixture.plan(text) {
-        Ok(Plan::ReadPartition(plan)) => *plan,
-        other => panic!("{text}: {other:?}"),
-    }
-}
 
 /// Returns the key ranges that a SELECT reads from an empty table.
 fn ranges_of(plan: Plan) -> Vec<KeyRange> {
@@ -36,7 +29,7 @@ fn ranges_of(plan: Plan) -> Vec<KeyRange> {
 fn order_by_walks_as_declared_or_the_other_way() {
     let mut fixture = Fixture::new();
     fixture.define("CREATE TABLE app.up (p int, c int, d int, PRIMARY KEY (p, c, d))");
-    let order = |text: &str| row_range(&fixture, text).order;
+    let order = |text: &str| fixture.page(text, 0, None).order;
     let (forward, reverse) = (schema::Order::Forward, schema::Order::Reverse);
     // In `lines`, c is descending and d is ascending.
     for (by, wanted) in [
@@ -77,14 +70,15 @@ fn token_relations_also_apply_with_a_full_key() {
         ("token(k) >= -9223372036854775808", true),
     ] {
         let text = format!("SELECT * FROM t WHERE k = 1 AND {relation}");
-        assert_eq!(row_range(&fixture, &text).page.next_round().is_some(), is_there, "{relation}");
+        let round = fixture.page(&text, 0, None).page.next_round();
+        assert_eq!(round.is_some(), is_there, "{relation}");
     }
 }
 
 #[test]
 fn an_empty_range_is_read_without_contacting_replicas() {
     let fixture = Fixture::new();
-    let plan = row_range(&fixture, "SELECT * FROM lines WHERE p = 1 AND c > 5 AND c < 3");
+    let plan = fixture.page("SELECT * FROM lines WHERE p = 1 AND c > 5 AND c < 3", 0, None);
     assert_eq!(plan.page.next_round(), None);
     let removal = fixture.plan("DELETE FROM lines WHERE p = 1 AND c > 5 AND c < 3");
     assert!(changes_of(removal).writes.is_empty());
@@ -155,7 +149,11 @@ fn values(width: usize) -> impl Strategy<Value = Vec<i32>> {
 
 /// Generates IN restrictions on a key prefix, optionally followed by bounds on the next columns.
 fn tests() -> impl Strategy<Value = Vec<(usize, usize, Test)>> {
-    let choice = |width: usize| prop::collection::vec(values(width), 0..4).prop_map(Test::In);
+    let choice = |width: usize| {
+        let count = prop_oneof![Just(1), 0..4_usize];
+        let each = move |count: usize| prop::collection::vec(values(width), count);
+        count.prop_flat_map(each).prop_map(Test::In)
+    };
     let bounds = |most: usize| {
         let end = move || prop::option::of((any::<bool>(), (1..=most).prop_flat_map(values)));
         (end(), end()).prop_map(|(lower, upper)| Test::Bounds(lower, upper))
@@ -275,7 +273,7 @@ fn token_bounds_are_those_of_the_ring() {
     let fixture = Fixture::new();
     let tokens = |relations: &str| {
         let text = format!("SELECT v FROM t WHERE {relations}");
-        let round = row_range(&fixture, &text).page.next_round();
+        let round = fixture.page(&text, 0, None).page.next_round();
         round.map(|round| (round.tokens.start().value(), round.tokens.end().value()))
     };
     let (min, max) = (i64::MIN, i64::MAX);
@@ -295,7 +293,7 @@ fn token_bounds_are_those_of_the_ring() {
         assert_eq!(tokens(relations), wanted, "{relations}");
     }
     let both = "SELECT v FROM t WHERE k IN (1, 2) AND token(k) = token(2)";
-    let mut page = row_range(&fixture, both).page;
+    let mut page = fixture.page(both, 0, None).page;
     let round = page.next_round().unwrap();
     assert_eq!(*round.tokens.start(), ring::Token::of_key(&2_i32.to_be_bytes()));
     page.on_rows(Vec::new(), None).unwrap();

@@ -21,10 +21,6 @@ fn fixture() -> Fixture {
     fixture
 }
 
-fn id(fixture: &Fixture, column: &str) -> u32 {
-    fixture.snapshot.table("app", "shared").unwrap().column(column).unwrap().id.0
-}
-
 /// Returns the keys and changes of a statement, which must be one write to one CQL partition.
 fn written(fixture: &Fixture, text: &str) -> Vec<(RowKey, ReplicaMutation)> {
     let mut writes = changes_of(fixture.plan(text)).writes;
@@ -69,7 +65,7 @@ fn an_insert_of_static_columns_makes_no_row_and_leaves_the_others_alone() {
     row.merge(&{
         let mut null = Row::default();
         let stamp = repair::cells::WriteStamp { timestamp: i64::MAX, operation: 1 };
-        null.set(id(&lww, "s"), stamp, Expiry::Never, None);
+        null.set(lww.column_id("shared", "s"), stamp, Expiry::Never, None);
         null
     });
     assert!(!row.is_living(NOW_US), "nothing but its columns keeps it alive");
@@ -77,7 +73,7 @@ fn an_insert_of_static_columns_makes_no_row_and_leaves_the_others_alone() {
     let siblings = fixture();
     let write = one_write(siblings.plan(text));
     let Change::Update(changed) = write.write.change else { panic!("{:?}", write.write) };
-    assert_eq!(changed.keys().copied().collect::<Vec<_>>(), [id(&siblings, "s")]);
+    assert_eq!(changed.keys().copied().collect::<Vec<_>>(), [siblings.column_id("shared", "s")]);
     assert!(!write.reads_first);
 }
 
@@ -91,7 +87,8 @@ fn a_write_that_only_clears_static_columns_reads_first() {
     ] {
         let write = one_write(fixture.plan(text));
         assert!(write.reads_first && write.key.is_static(), "{text}");
-        let cleared = [(id(&fixture, "s"), ColumnChange::Clear)].into_iter().collect();
+        let cleared =
+            [(fixture.column_id("shared", "s"), ColumnChange::Clear)].into_iter().collect();
         assert_eq!(write.write.change, Change::Update(cleared), "{text}");
     }
 }
@@ -141,7 +138,7 @@ fn show(fixture: &Fixture, text: &str, stored: &RowCopy, beside: &RowCopy) -> De
 
 /// A static row whose `s` has these values, the newest last.
 fn statics(fixture: &Fixture, values: &[&str]) -> RowCopy {
-    let s = id(fixture, "s");
+    let s = fixture.column_id("shared", "s");
     let one = |(at, value): (u64, &&str)| repair::version::Version {
         marker: None,
         ..version(at, &[(s, value.as_bytes(), Expiry::Never)])

@@ -2,9 +2,9 @@
 
 use repair::cells::{Row, WriteStamp};
 use repair::version::Expiry;
-use schema::{ReplicaMutation, RowCopy};
+use schema::RowCopy;
 
-use crate::fixture::{Fixture, NOW_US, Sent, changes_of, one_write, row, shown, version};
+use crate::fixture::{Fixture, NOW_US, Sent, cells, one_read, one_write, row, shown_row, version};
 use crate::{BindContext, Plan, PlanError};
 
 const SECOND_US: i64 = 1_000_000;
@@ -19,11 +19,8 @@ fn a_ttl_starts_at_the_time_that_the_client_supplies() {
         "INSERT INTO t (k, v) VALUES (1, 'x') USING TTL 10",
         "UPDATE t USING TTL 10 SET v = 'x' WHERE k = 1",
     ] {
-        let writes = changes_of(fixture.plan_of(text, &[], &request)).writes;
-        let ReplicaMutation::Cells { operand, .. } = &writes[0].changes[0].change else { panic!() };
-        let cell_id = fixture.snapshot.table("app", "t").unwrap().column("v").unwrap().id.0;
-        let row = Row::decode(operand).unwrap();
-        let cell = row.cell(cell_id, 0).unwrap();
+        let row = cells(fixture.plan_of(text, &[], &request));
+        let cell = row.cell(fixture.column_id("t", "v"), 0).unwrap();
         assert_eq!(cell.expiry, end, "{text}");
         assert_eq!(cell.stamp.timestamp, NOW_US + 1, "the write time is unaffected");
     }
@@ -38,14 +35,13 @@ fn a_ttl_starts_at_the_time_that_the_client_supplies() {
 #[test]
 fn reads_use_the_client_time_and_contexts_use_the_server_time() {
     let fixture = Fixture::new();
-    let id = fixture.snapshot.table("app", "t").unwrap().column("v").unwrap().id.0;
+    let id = fixture.column_id("t", "v");
     let mut expiring = version(1, &[(id, b"x", Expiry::At(NOW_US + 10 * SECOND_US))]);
     expiring.marker = Some(Expiry::At(NOW_US + 10 * SECOND_US));
     let copy = RowCopy::Siblings(row(1, vec![expiring]));
     let see = |text: &str, now_us| {
         let request = BindContext { now_us, ..fixture.request() };
-        let Ok(Plan::ReadRow(plan)) = fixture.plan_of(text, &[], &request) else { panic!() };
-        shown(plan.answer.columns(), |out| plan.answer.write(out, &plan.key, &copy).unwrap())
+        shown_row(&one_read(fixture.plan_of(text, &[], &request)), &copy)
     };
     let lives = "SELECT v, ttl(v) FROM t WHERE k = 1";
     assert_eq!(see(lives, NOW_US + 4 * SECOND_US).texts(), ["x | 6"]);
@@ -60,12 +56,10 @@ fn a_clients_timestamp_is_compared_with_the_wall_clock() {
     let fixture = Fixture::new().make_lww("t");
     let client = Some(NOW_US + 1);
     let request = BindContext { now_us: 0, client_timestamp_us: client, ..fixture.request() };
-    let writes = changes_of(fixture.plan_of("INSERT INTO t (k) VALUES (1)", &[], &request)).writes;
-    let ReplicaMutation::Cells { operand, .. } = &writes[0].changes[0].change else { panic!() };
     let mut wanted = Row::default();
     let operation = fixture.request().operation;
     wanted.mark(WriteStamp { timestamp: NOW_US + 1, operation }, Expiry::Never);
-    assert_eq!(Row::decode(operand).unwrap(), wanted);
+    assert_eq!(cells(fixture.plan_of("INSERT INTO t (k) VALUES (1)", &[], &request)), wanted);
 }
 
 #[test]

@@ -1,7 +1,6 @@
 //! Tests arbitrary paged SELECTs against a model without key encoding, rounds or paging states.
 
 use std::collections::BTreeSet;
-use std::num::NonZeroU32;
 
 use bytes::Bytes;
 use proptest::prelude::*;
@@ -55,7 +54,7 @@ pub(super) struct Stored {
 impl Stored {
     pub(super) fn new(model: &BTreeSet<Row>) -> Self {
         let fixture = Fixture::new();
-        let v = fixture.snapshot.table("app", "lines").unwrap().column("v").unwrap().id.0;
+        let v = fixture.column_id("lines", "v");
         let stored = |Row { p, c, d, versions }: &Row| {
             let text = format!("SELECT v FROM lines WHERE p = {p} AND c = {c} AND d = '{d}'");
             let Ok(Plan::ReadRow(read)) = fixture.plan(&text) else { panic!("{text}") };
@@ -88,21 +87,17 @@ impl Stored {
         (rows, resume_after)
     }
 
-    /// Returns one page and the number of rows read for it. If `pauses` is set, the deadline
-    /// expires after each round.
+    /// Returns one page and the number of rows that each round read. If `pauses` is set, the
+    /// deadline expires after each round.
     pub(super) fn page_with(
         &self,
         text: &str,
         size: u32,
         state: Option<&[u8]>,
         (round_max, pauses): (usize, bool),
-    ) -> (Page, usize) {
-        let page_size = NonZeroU32::new(size);
-        let request = BindContext { page_size, paging_state: state, ..self.fixture.request() };
-        let plan = self.fixture.plan_of(text, &[], &request);
-        let Ok(Plan::ReadPartition(plan)) = plan else { panic!("{text}: {plan:?}") };
-        let ReadPartitionPlan { order, mut page, .. } = *plan;
-        let (mut rounds, mut read) = (0, 0);
+    ) -> (Page, Vec<usize>) {
+        let ReadPartitionPlan { order, mut page, .. } = self.fixture.page(text, size, state);
+        let mut read = Vec::new();
         while let Some(round) = page.next_round() {
             assert!(round.rows_max > 0 && !round.range.is_empty() && !round.tokens.is_empty());
             let most = round_max.min(round.rows_max as usize);
@@ -111,10 +106,9 @@ impl Stored {
                 let token = schema::RowKey::read(key.clone()).unwrap().token();
                 assert!(round.tokens.contains(&token), "the row is in the round's token range");
             }
-            read += rows.len();
+            read.push(rows.len());
             page.on_rows(rows, resume_after).unwrap();
-            rounds += 1;
-            assert!(rounds < 2_000, "too many rounds");
+            assert!(read.len() < 2_000, "too many rounds");
             if pauses {
                 page.on_late();
             }
@@ -143,7 +137,7 @@ impl Stored {
         let mut state: Option<Vec<u8>> = None;
         loop {
             let (page, rows) = self.page_with(text, size, state.as_deref(), how);
-            read += rows;
+            read += rows.iter().sum::<usize>();
             pages.push(shown(page.columns(), |out| page.write(out).unwrap()).texts());
             assert!(pages.len() < 2_000, "too many pages");
             state = page.paging_state().map(<[u8]>::to_vec);
@@ -345,8 +339,7 @@ proptest! {
 
 #[test]
 fn a_page_costs_only_its_rows() {
-    let line = |c: i32| Row { p: 1, c, d: "a".to_owned(), versions: 1 };
-    let stored = Stored::new(&(0..1_000).map(line).collect());
+    let stored = Stored::new(&(0..1_000).map(|c| line(1, c)).collect());
     for (size, pages) in [(1, 1_001), (10, 101), (99, 11), (1_000, 2)] {
         let (found, read) = stored.pages("SELECT v FROM lines WHERE p = 1", size, usize::MAX);
         assert_eq!((found.len(), read), (pages, 1_000), "pages of {size}");
@@ -356,8 +349,7 @@ fn a_page_costs_only_its_rows() {
 /// Once a partition reaches its limit, its remaining rows are skipped rather than read.
 #[test]
 fn distinct_partitions_are_found_without_reading_all_of_them() {
-    let line = |n: i32| Row { p: n / 1_000, c: n % 1_000, d: "a".to_owned(), versions: 1 };
-    let stored = Stored::new(&(0..4_000).map(line).collect());
+    let stored = Stored::new(&(0..4_000).map(|n| line(n / 1_000, n % 1_000)).collect());
     for text in ["SELECT DISTINCT p FROM lines", "SELECT p FROM lines PER PARTITION LIMIT 1"] {
         let (pages, read) = stored.pages(text, 100, usize::MAX);
         assert_eq!(pages.concat().len(), 4, "{text}");
@@ -367,8 +359,7 @@ fn distinct_partitions_are_found_without_reading_all_of_them() {
 
 #[test]
 fn a_paging_state_is_tied_to_its_values_and_survives_a_truncate() {
-    let line = |n: i32| Row { p: n % 4, c: n, d: "a".to_owned(), versions: 1 };
-    let mut stored = Stored::new(&(0..40).map(line).collect());
+    let mut stored = Stored::new(&(0..40).map(|n| line(n % 4, n)).collect());
     let state_of = |stored: &Stored, text: &str| {
         stored.page_with(text, 3, None, (usize::MAX, false)).0.paging_state().unwrap().to_vec()
     };
@@ -391,5 +382,6 @@ fn a_paging_state_is_tied_to_its_values_and_survives_a_truncate() {
     };
     table(&mut stored);
     let (page, read) = stored.page_with(behind, 3, Some(&state), (usize::MAX, false));
+    let read: usize = read.iter().sum();
     assert_eq!((read, page.paging_state()), (0, None), "the truncated rows are gone");
 }

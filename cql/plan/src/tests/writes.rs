@@ -8,13 +8,9 @@ use schema::{ReplicaMutation, RowChange, RowCopy, RowKey};
 use types::{Consistency, CqlType};
 
 use crate::fixture::{
-    Fixture, NOW_US, OneWrite, Sent, dot, hex, one_write, row, shown, specs, version,
+    Fixture, NOW_US, OneWrite, Sent, dot, hex, one_read, one_write, row, shown_row, specs, version,
 };
 use crate::{BindContext, ChangesOp, ChangesRead, Plan, PlanError, Round};
-
-fn write(plan: Result<Plan, PlanError>) -> OneWrite {
-    one_write(plan)
-}
 
 /// Returns the columns of an INSERT by name, and the expiry of its row marker.
 fn inserted(plan: &OneWrite) -> (BTreeMap<String, (Vec<u8>, Expiry)>, Expiry) {
@@ -54,8 +50,8 @@ fn an_insert_takes_values_of_every_type_from_text_and_request_alike() {
         &1_000_i64.to_be_bytes(),
         b"\0\0\0\x03\0\0\0\x01b\0\0\0\x01a\0\0\0\x01b",
     ];
-    let from_text = write(fixture.plan(literals));
-    let from_request = write(fixture.plan_with(markers, &sent.map(Sent::Bytes)));
+    let from_text = one_write(fixture.plan(literals));
+    let from_request = one_write(fixture.plan_with(markers, &sent.map(Sent::Bytes)));
     assert_eq!(from_text.write, from_request.write);
     assert_eq!(from_text.key, from_request.key);
 
@@ -91,7 +87,7 @@ proptest! {
             prop_assert!(is_refused, "{:?}", plan);
             return Ok(());
         };
-        let (columns, _) = inserted(&write(plan));
+        let (columns, _) = inserted(&one_write(plan));
         let written = columns.get(column).map(|(bytes, _)| bytes.clone());
         let is_empty_set = value == types::Value::Set(Vec::new());
         prop_assert_eq!(written, (!is_empty_set).then(|| value.encode(&kind).unwrap()));
@@ -109,7 +105,7 @@ fn set_of(elements: &[String]) -> Vec<u8> {
 fn a_write_carries_what_the_replica_needs() {
     let mut fixture = Fixture::new();
     fixture.limits.siblings = SiblingLimits { warn: 3, max: 5, ..SiblingLimits::default() };
-    let plan = write(fixture.plan("INSERT INTO t (k, v) VALUES (1, 'x')"));
+    let plan = one_write(fixture.plan("INSERT INTO t (k, v) VALUES (1, 'x')"));
     assert_eq!((plan.table.name.as_str(), plan.level), ("t", Consistency::Quorum));
     assert_eq!((plan.write.now, plan.write.write_time), (NOW_US, NOW_US + 1));
     assert_eq!(plan.write.limits, fixture.limits.siblings);
@@ -122,12 +118,12 @@ fn a_write_carries_what_the_replica_needs() {
 #[test]
 fn an_insert_omits_nulls_and_empty_sets() {
     let fixture = Fixture::new();
-    let plan = write(fixture.plan("INSERT INTO t (k, v, w, tags) VALUES (1, '', null, {})"));
+    let plan = one_write(fixture.plan("INSERT INTO t (k, v, w, tags) VALUES (1, '', null, {})"));
     let (columns, _) = inserted(&plan);
     assert_eq!(columns, BTreeMap::from([("v".to_owned(), (vec![], Expiry::Never))]));
     let sent = [Sent::Null, Sent::Null, Sent::Bytes(&[0; 4])];
     let text = "INSERT INTO t (k, v, w, tags) VALUES (1, ?, ?, ?)";
-    let (columns, _) = inserted(&write(fixture.plan_with(text, &sent)));
+    let (columns, _) = inserted(&one_write(fixture.plan_with(text, &sent)));
     assert_eq!(columns, BTreeMap::new());
 }
 
@@ -135,7 +131,7 @@ fn an_insert_omits_nulls_and_empty_sets() {
 fn an_insert_keeps_columns_with_unset_values_and_clears_omitted_ones() {
     let fixture = Fixture::new();
     let text = "INSERT INTO t (k, v, w) VALUES (1, 'new', ?)";
-    let plan = write(fixture.plan_with(text, &[Sent::Unset]));
+    let plan = one_write(fixture.plan_with(text, &[Sent::Unset]));
     let Change::Upsert { changes, marker } = &plan.write.change else { panic!("{plan:?}") };
     let of = |name: &str| changes.get(&plan.table.column(name).unwrap().id.0);
     assert_eq!(*marker, Expiry::Never);
@@ -151,7 +147,7 @@ fn a_set_may_have_markers_for_elements() {
         specs(fixture.prepare(text).unwrap().markers()),
         [("value(tags)".to_owned(), CqlType::Text)]
     );
-    let (columns, _) = inserted(&write(fixture.plan_with(text, &[Sent::Bytes(b"a")])));
+    let (columns, _) = inserted(&one_write(fixture.plan_with(text, &[Sent::Bytes(b"a")])));
     assert_eq!(columns["tags"].0, b"\0\0\0\x02\0\0\0\x01a\0\0\0\x01b");
     assert!(matches!(fixture.plan_with(text, &[Sent::Null]), Err(PlanError::Null { .. })));
 }
@@ -161,7 +157,7 @@ fn a_ttl_ends_columns_and_row_at_an_instant() {
     let fixture = Fixture::new();
     let insert = |ttl: &str| {
         let text = format!("INSERT INTO t (k, v) VALUES (1, 'x') USING TTL {ttl}");
-        inserted(&write(fixture.plan(&text)))
+        inserted(&one_write(fixture.plan(&text)))
     };
     let (columns, marker) = insert("10");
     let end = Expiry::At(NOW_US + 10_000_000);
@@ -169,7 +165,8 @@ fn a_ttl_ends_columns_and_row_at_an_instant() {
     assert_eq!(insert("0").1, Expiry::Never);
     assert_eq!(insert("630720000").1, Expiry::At(NOW_US + 630_720_000_000_000));
     let bound = "UPDATE t USING TTL ? SET v = 'x' WHERE k = 1";
-    let update = |sent: Sent<'_>| updated(&write(fixture.plan_with(bound, &[sent])))["v"].clone();
+    let update =
+        |sent: Sent<'_>| updated(&one_write(fixture.plan_with(bound, &[sent])))["v"].clone();
     let set = |expiry| ColumnChange::Set { value: "x".into(), expiry };
     assert_eq!(update(Sent::Bytes(&10_i32.to_be_bytes())), set(end));
     assert_eq!(update(Sent::Unset), set(Expiry::Never));
@@ -178,7 +175,7 @@ fn a_ttl_ends_columns_and_row_at_an_instant() {
 #[test]
 fn an_update_records_the_change_to_each_column() {
     let fixture = Fixture::new();
-    let changes = |text: &str| updated(&write(fixture.plan(text)));
+    let changes = |text: &str| updated(&one_write(fixture.plan(text)));
     let set =
         |value: &'static [u8]| ColumnChange::Set { value: value.into(), expiry: Expiry::Never };
     let found = changes("UPDATE t SET v = 'x', w = null, tags = {'b', 'a'} WHERE k = 1");
@@ -210,20 +207,20 @@ fn an_update_that_changes_nothing_writes_nothing() {
         assert!(matches!(fixture.plan_with(&returning, sent), Ok(Plan::ReadRow(_))), "{text}");
     }
     let text = "UPDATE t SET v = ?, w = 1 WHERE k = 1";
-    let changes = updated(&write(fixture.plan_with(text, &[Sent::Unset])));
+    let changes = updated(&one_write(fixture.plan_with(text, &[Sent::Unset])));
     assert_eq!(changes.keys().collect::<Vec<_>>(), ["w"], "unset columns stay unchanged");
 }
 
 #[test]
 fn a_delete_reads_first_only_without_a_context() {
     let fixture = Fixture::new();
-    let blind = write(fixture.plan("DELETE FROM t WHERE k = 1"));
+    let blind = one_write(fixture.plan("DELETE FROM t WHERE k = 1"));
     assert!(blind.reads_first && blind.write.change == Change::Remove);
     assert!(blind.write.context.is_empty());
 
     let context = sealed_context(&fixture, "SELECT context() FROM t WHERE k = 1", 3);
     let text = "DELETE FROM t USING CONTEXT ? WHERE k = 1";
-    let seeing = write(fixture.plan_with(text, &[Sent::Bytes(&context)]));
+    let seeing = one_write(fixture.plan_with(text, &[Sent::Bytes(&context)]));
     assert!(!seeing.reads_first && seeing.write.change == Change::Remove);
     assert_eq!(seeing.write.context, VersionVector::from_iter([dot(3)]));
 }
@@ -231,7 +228,7 @@ fn a_delete_reads_first_only_without_a_context() {
 #[test]
 fn a_delete_of_columns_is_an_update_to_null() {
     let fixture = Fixture::new();
-    let plan = write(fixture.plan("DELETE v, tags FROM t WHERE k = 1"));
+    let plan = one_write(fixture.plan("DELETE v, tags FROM t WHERE k = 1"));
     assert!(!plan.reads_first);
     let cleared = |name: &str| (name.to_owned(), ColumnChange::Clear);
     assert_eq!(updated(&plan), BTreeMap::from([cleared("v"), cleared("tags")]));
@@ -246,7 +243,7 @@ fn a_delete_of_a_range_removes_each_row_with_what_was_read_of_it() {
     };
     let key = |c: i32| {
         let insert = format!("INSERT INTO lines (p, c, d) VALUES (1, {c}, 'x')");
-        write(fixture.plan(&insert)).key
+        one_write(fixture.plan(&insert)).key
     };
     let living = |counter| RowCopy::Siblings(row(counter, vec![version(counter, &[])]));
     let tombstone = RowCopy::Siblings(row(9, vec![]));
@@ -333,11 +330,8 @@ fn a_context_is_valid_only_for_its_row_lifetime_and_cluster() {
 /// Returns the context that a SELECT returns for a row whose version vector covers `counter`
 /// writes.
 fn sealed_context(fixture: &Fixture, select: &str, counter: u64) -> Vec<u8> {
-    let Ok(Plan::ReadRow(plan)) = fixture.plan(select) else { panic!("{select}") };
     let stored = RowCopy::Siblings(row(counter, vec![]));
-    let result =
-        shown(plan.answer.columns(), |out| plan.answer.write(out, &plan.key, &stored).unwrap());
-    result.rows[0][0].clone().unwrap()
+    shown_row(&one_read(fixture.plan(select)), &stored).rows[0][0].clone().unwrap()
 }
 
 #[test]
@@ -345,10 +339,10 @@ fn an_unwritten_row_has_a_valid_context() {
     let fixture = Fixture::new();
     let empty = sealed_context(&fixture, "SELECT context() FROM t WHERE k = 1", 0);
     let text = "INSERT INTO t (k, v) VALUES (1, 'x') USING CONTEXT ?";
-    let plan = write(fixture.plan_with(text, &[Sent::Bytes(&empty)]));
+    let plan = one_write(fixture.plan_with(text, &[Sent::Bytes(&empty)]));
     assert!(plan.write.context.is_empty());
     let delete = "DELETE FROM t USING CONTEXT ? WHERE k = 1";
-    let plan = write(fixture.plan_with(delete, &[Sent::Bytes(&empty)]));
+    let plan = one_write(fixture.plan_with(delete, &[Sent::Bytes(&empty)]));
     assert!(!plan.reads_first, "an empty context needs no read");
 }
 

@@ -3,7 +3,9 @@
 use ring::register::ChangeId;
 
 use super::*;
-use crate::testing::{after, create_table, create_view, drop_table, golden, index_spec};
+use crate::testing::{
+    after, alter_table, create_table, create_view, drop_table, golden, index_spec,
+};
 use crate::tests::cluster;
 use crate::{Alteration, ChangeDeclined, ClusterMetadata, MetadataChange, Snapshot};
 
@@ -33,8 +35,7 @@ fn refusal(value: &ClusterMetadata, change: &MetadataChange) -> ViewChangeError 
 #[test]
 fn a_view_that_was_planned_for_another_state_of_its_table_is_refused() {
     let alteration = Alteration::Drop { columns: vec!["v".to_owned()], if_exists: false };
-    let (keyspace, name) = ("app".to_owned(), "t".to_owned());
-    let drop_column = MetadataChange::AlterTable { keyspace, name, alteration, if_exists: false };
+    let drop_column = alter_table("t", alteration);
     for value in [cluster(&[drop_column]), cluster(&[drop_table(false), create_table(false)])] {
         assert!(matches!(refusal(&value, &create_view()), ViewChangeError::BaseChanged { .. }));
     }

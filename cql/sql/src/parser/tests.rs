@@ -64,10 +64,6 @@ const ACCEPTED: &[(&str, &str)] = &[
         "CREATE TABLE ks.t (a int, b text, c timeuuid, s set<text> STATIC, m frozen<map<text, list<int>>>, d decimal, u ks.udt, x 'a.B', PRIMARY KEY ((a, b), c)) WITH CLUSTERING ORDER BY (c DESC) AND COMPACT STORAGE AND conflict = 'siblings' AND comment = 'it''s' AND gc_grace_seconds = 10",
     ),
     (
-        "CREATE TABLE t (key text, ttl int, timestamp bigint, type text, values list<int>, role text, user text, count int, json text, list int, map int, date int, text text, context blob, returning int, group int, PRIMARY KEY (key, ttl))",
-        "CREATE TABLE t (key text, ttl int, timestamp bigint, type text, values list<int>, role text, user text, count int, json text, list int, map int, date int, text text, context blob, returning int, group int, PRIMARY KEY (key, ttl))",
-    ),
-    (
         "CREATE TABLE t (a int PRIMARY KEY, b int PRIMARY KEY)",
         "CREATE TABLE t (a int, b int, PRIMARY KEY (a), PRIMARY KEY (b))",
     ),
@@ -110,15 +106,7 @@ const ACCEPTED: &[(&str, &str)] = &[
         "UPDATE t USING TTL ? AND CONTEXT ? SET a = 1, b = b + {'x'}, c = c - {'y'}, d = d + [1], e = e - ?, f = [0] + f, m['a'] = 1, u.x = 2 WHERE k = 1 AND c IN (1, 2) IF EXISTS RETURNING context()",
     ),
     ("UPDATE t SET c=c-1 WHERE k=-1", "UPDATE t SET c = c - 1 WHERE k = -1"),
-    (
-        "UPDATE t SET a = 1 WHERE k = 1 IF exists = 2 AND m['a'] IN ? AND u.x != 3",
-        "UPDATE t SET a = 1 WHERE k = 1 IF exists = 2 AND m['a'] IN ? AND u.x != 3",
-    ),
     ("DELETE FROM t USING CONTEXT ? WHERE k = ?", "DELETE FROM t USING CONTEXT ? WHERE k = ?"),
-    (
-        "DELETE a, m['x'], u.f FROM t USING TIMESTAMP 5 WHERE k = 1 AND (a, b) > (1, 2) IF a = 3 RETURNING *",
-        "DELETE a, m['x'], u.f FROM t USING TIMESTAMP 5 WHERE k = 1 AND (a, b) > (1, 2) IF a = 3 RETURNING *",
-    ),
     (
         "SELECT context(), sibling_count(), token(a,b), WriteTime(c), ttl(c) AS left, COUNT(*), count(1), max(d), CAST(x AS text), m['k'], u.f, f(g(a), 'lit', ?) FROM ks.t",
         "SELECT context(), sibling_count(), token(a, b), writetime(c), ttl(c) AS left, count(*), count(*), max(d), CAST(x AS text), m['k'], u.f, f(g(a), 'lit', ?) FROM ks.t",
@@ -135,17 +123,20 @@ const ACCEPTED: &[(&str, &str)] = &[
     ("SELECT json FROM t", "SELECT json FROM t"),
     ("SELECT distinct AS d FROM t", "SELECT distinct AS d FROM t"),
     (
-        "SELECT a FROM t WHERE a IN () AND b IN (?) AND c IN ?",
-        "SELECT a FROM t WHERE a IN () AND b IN (?) AND c IN ?",
-    ),
-    (
-        "SELECT a FROM t ORDER BY v ANN OF [0.1, 2] LIMIT 3",
-        "SELECT a FROM t ORDER BY v ANN OF [0.1, 2] LIMIT 3",
-    ),
-    (
         "SELECT a -- one\n, b // two\n FROM /* three */ t WHERE c <> 1",
         "SELECT a, b FROM t WHERE c != 1",
     ),
+];
+
+/// Statements that are printed as they are written.
+const CANONICAL: &[&str] = &[
+    "CREATE TABLE t (key text, ttl int, timestamp bigint, type text, values list<int>, role text, user text, count int, json text, list int, map int, date int, text text, context blob, returning int, group int, PRIMARY KEY (key, ttl))",
+    "UPDATE t SET a = 1 WHERE k = 1 IF exists = 2 AND m['a'] IN ? AND u.x != 3",
+    "DELETE a, m['x'], u.f FROM t USING TIMESTAMP 5 WHERE k = 1 AND (a, b) > (1, 2) IF a = 3 RETURNING *",
+    "SELECT a FROM t WHERE a IN () AND b IN (?) AND c IN ?",
+    "SELECT a FROM t ORDER BY v ANN OF [0.1, 2] LIMIT 3",
+    "ALTER TABLE t DROP IF EXISTS (a, b) USING TIMESTAMP 5",
+    "ALTER TABLE t RENAME IF EXISTS a TO b AND c TO \"D\"",
 ];
 
 /// Selector expressions, and how they are printed.
@@ -176,16 +167,11 @@ const VALUES: &[(&str, &str)] = &[
 #[test]
 fn expressions_parse_with_the_usual_precedence() {
     for (written, printed) in SELECTED {
-        let statement = parse(&format!("SELECT {written} FROM t"))
-            .unwrap_or_else(|error| panic!("{written}: {error}"));
-        assert_eq!(statement.to_string(), format!("SELECT {printed} FROM t"));
-        assert_eq!(parse(&statement.to_string()), Ok(statement));
+        assert_printed(&format!("SELECT {written} FROM t"), &format!("SELECT {printed} FROM t"));
     }
+    let insert = |values| format!("INSERT INTO t (a) VALUES ({values})");
     for (written, printed) in VALUES {
-        let text = format!("INSERT INTO t (a) VALUES ({written})");
-        let statement = parse(&text).unwrap_or_else(|error| panic!("{written}: {error}"));
-        assert_eq!(statement.to_string(), format!("INSERT INTO t (a) VALUES ({printed})"));
-        assert_eq!(parse(&statement.to_string()), Ok(statement));
+        assert_printed(&insert(written), &insert(printed));
     }
     let Ok(Statement::Select(select)) = parse("SELECT a - b - c * d FROM t") else { panic!() };
     let Selector::Arithmetic { left, operator, right } = &select.selections[0].selector else {
@@ -221,15 +207,7 @@ const ALTERED: &[(&str, &str)] = &[
     ("ALTER TABLE t DROP a", "ALTER TABLE t DROP a"),
     ("ALTER TABLE t DROP compact", "ALTER TABLE t DROP compact"),
     ("ALTER TABLE t DROP COMPACT STORAGE", "ALTER TABLE t DROP COMPACT STORAGE"),
-    (
-        "ALTER TABLE t DROP IF EXISTS (a, b) USING TIMESTAMP 5",
-        "ALTER TABLE t DROP IF EXISTS (a, b) USING TIMESTAMP 5",
-    ),
     ("ALTER TABLE t RENAME a TO b", "ALTER TABLE t RENAME a TO b"),
-    (
-        "ALTER TABLE t RENAME IF EXISTS a TO b AND c TO \"D\"",
-        "ALTER TABLE t RENAME IF EXISTS a TO b AND c TO \"D\"",
-    ),
     ("ALTER TABLE t ALTER a TYPE varchar", "ALTER TABLE t ALTER a TYPE text"),
     ("ALTER TABLE masked WITH default = 1", "ALTER TABLE masked WITH default = 1"),
     (
@@ -443,12 +421,20 @@ fn client_statements_parse_and_round_trip() {
     }
 }
 
+/// Checks how a statement is printed, and that the printed text has the same syntax tree.
+fn assert_printed(text: &str, printed: &str) {
+    let statement = parse(text).unwrap_or_else(|error| panic!("{text}: {error}"));
+    assert_eq!(statement.to_string(), printed);
+    assert_eq!(parse(printed), Ok(statement));
+}
+
 #[test]
 fn statements_are_printed_in_canonical_form() {
     for (text, printed) in [ACCEPTED, ALTERED, BATCHES, DESCRIBED].into_iter().flatten() {
-        let statement = parse(text).unwrap_or_else(|error| panic!("{text}: {error}"));
-        assert_eq!(statement.to_string(), *printed);
-        assert_eq!(parse(printed), Ok(statement));
+        assert_printed(text, printed);
+    }
+    for text in CANONICAL {
+        assert_printed(text, text);
     }
 }
 

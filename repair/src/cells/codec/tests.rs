@@ -4,6 +4,7 @@ use super::super::samples::{at, ranges, row, text};
 use super::super::{Kind, kind_of, merge_encoded};
 use super::*;
 use crate::version::Siblings;
+use crate::version::samples::{golden, sealed};
 
 /// A row that uses every feature of the format.
 fn every_shape() -> Row {
@@ -30,19 +31,6 @@ fn every_step() -> Ranges {
     ranges.cover(Bytes::from_static(b"c"), Some(Bytes::from_static(&[b'c'; 130])), i64::MAX);
     ranges.cover(Bytes::from_static(b"x"), None, 1_600_000_000_000_000);
     ranges
-}
-
-/// Parses a golden file of hexadecimal digits, skipping lines that start with `#`.
-fn golden(text: &str) -> Vec<u8> {
-    let digits: String = text.lines().filter(|line| !line.starts_with('#')).collect();
-    hex::decode(digits).unwrap()
-}
-
-/// Appends a valid checksum.
-fn sealed(content: &[u8]) -> Bytes {
-    let mut bytes = content.to_vec();
-    seal(&mut bytes);
-    bytes.into()
 }
 
 #[test]

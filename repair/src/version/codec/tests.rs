@@ -1,6 +1,6 @@
 use proptest::prelude::*;
 
-use super::super::samples::{dot, never, siblings, vector, version};
+use super::super::samples::{dot, golden, never, sealed, siblings, vector, version};
 use super::*;
 
 /// A row that uses every feature of the format.
@@ -26,18 +26,6 @@ fn every_shape() -> Siblings {
     let versions = vec![version(dot(1, 300, 1), "a"), version(dot(1, 300, 1), "b"), full, bare];
     let row = Siblings::from_parts(vector.into_iter().collect(), versions, 1_500_000_000_000_000);
     row.unwrap()
-}
-
-/// Parses a golden file of hexadecimal digits, skipping lines that start with `#`.
-fn golden(text: &str) -> Vec<u8> {
-    let digits: String = text.lines().filter(|line| !line.starts_with('#')).collect();
-    hex::decode(digits).unwrap()
-}
-
-/// Appends a valid checksum.
-fn sealed(content: &[u8]) -> Bytes {
-    let checksum = crc32fast::hash(content);
-    [content, &checksum.to_be_bytes()].concat().into()
 }
 
 #[test]

@@ -82,10 +82,6 @@ impl Replica {
         let entries = self.write(write);
         self.show(selections, &entries)
     }
-
-    fn id(&self, column: &str) -> u32 {
-        self.fixture.snapshot.table("app", "x").unwrap().column(column).unwrap().id.0
-    }
 }
 
 fn entry(key: Bytes, value: Bytes) -> LogEntry {
@@ -185,8 +181,8 @@ fn a_repaired_lww_row_gives_its_deletion_and_then_its_later_cells() {
     let key = replica.write("DELETE FROM x WHERE k = 1").remove(0).key;
     let (mut row, stamp) = (Row::default(), WriteStamp { timestamp: 6, operation: 0 });
     row.delete(5);
-    row.set(replica.id("v"), stamp, Expiry::Never, Some("a".into()));
-    row.set(replica.id("w"), stamp, Expiry::At(7), Some("expired".into()));
+    row.set(replica.fixture.column_id("x", "v"), stamp, Expiry::Never, Some("a".into()));
+    row.set(replica.fixture.column_id("x", "w"), stamp, Expiry::At(7), Some("expired".into()));
     let repair = LogEntry { is_repair: true, ..entry(key, row.encode().into()) };
     assert_eq!(
         replica.show("change_is_repair(), writetime(v), w, change_details()", &[repair]),

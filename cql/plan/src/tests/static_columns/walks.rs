@@ -8,7 +8,7 @@ use repair::version::{Expiry, Version};
 use schema::{RowCopy, RowKey};
 
 use super::super::walks::{Stored, limit_clauses, token};
-use super::{fixture, id};
+use super::fixture;
 use crate::fixture::{row, small, version};
 
 /// A CQL partition: the number of live versions of its static row, if any, and of each row by `c`.
@@ -39,7 +39,7 @@ struct Query {
 
 fn stored(model: &Model) -> Stored {
     let fixture = fixture();
-    let (v, s) = (id(&fixture, "v"), id(&fixture, "s"));
+    let (v, s) = (fixture.column_id("shared", "v"), fixture.column_id("shared", "s"));
     let table = fixture.snapshot.table("app", "shared").unwrap();
     let table_epoch = table.table_epoch();
     let mut rows: Vec<(Bytes, RowCopy)> = Vec::new();
