@@ -67,7 +67,7 @@ pub(crate) struct TableName {
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct RowName {
     pub(crate) table: TableName,
-    key: Vec<Bytes>,
+    pub(crate) key: Vec<Bytes>,
 }
 
 /// The default number of rows whose contexts are kept.
@@ -76,10 +76,12 @@ pub(crate) const CONTEXTS_MAX: usize = 10_000;
 /// The contexts of the most recently shown or written rows.
 #[derive(Debug)]
 pub(crate) struct Contexts {
-    /// The limit of both maps. They allocate as they grow, because the user may set any limit.
+    /// The limit of each map. They allocate as they grow, because the user may set any limit.
     max: usize,
     /// Each context, with its table's count in `doubts` when it was stored.
     known: LruCache<RowName, (Seen, Option<u64>)>,
+    /// Those of static columns that came with a row. They must not evict the contexts of rows.
+    statics: LruCache<RowName, (Seen, Option<u64>)>,
     /// Rows whose contexts were evicted.
     forgotten: LruCache<RowName, ()>,
     /// How often the shell has written rows of each table without knowing their keys.
@@ -102,8 +104,13 @@ pub(crate) enum Recall {
 impl Contexts {
     /// Creates an empty cache for at most `max` contexts.
     pub(crate) fn new(max: usize) -> Self {
-        let doubts = BTreeMap::new();
-        Self { max, known: LruCache::unbounded(), forgotten: LruCache::unbounded(), doubts }
+        Self {
+            max,
+            known: LruCache::unbounded(),
+            statics: LruCache::unbounded(),
+            forgotten: LruCache::unbounded(),
+            doubts: BTreeMap::new(),
+        }
     }
 
     /// Returns the capacity in rows.
@@ -114,7 +121,7 @@ impl Contexts {
     /// Looks up the context of a row.
     pub(crate) fn recall(&mut self, row: &RowName) -> Recall {
         let now = self.doubts.get(&row.table).copied();
-        match self.known.get(row) {
+        match self.known.get(row).or_else(|| self.statics.get(row)) {
             Some((seen, doubts)) if *doubts == now => Recall::Known(seen.clone()),
             Some((seen, _)) => Recall::Doubtful(seen.clone()),
             None if self.forgotten.get(row).is_some() => Recall::Forgotten,
@@ -124,7 +131,7 @@ impl Contexts {
 
     /// Stores the latest context of a row.
     pub(crate) fn remember(&mut self, row: RowName, seen: Seen) {
-        self.forgotten.pop(&row);
+        self.forget(&row);
         let doubts = self.doubts.get(&row.table).copied();
         self.known.put(row, (seen, doubts));
         if self.known.len() > self.max
@@ -137,15 +144,26 @@ impl Contexts {
         }
     }
 
+    /// Stores the context of static columns that were shown or written together with a row.
+    pub(crate) fn remember_static(&mut self, row: RowName, seen: Seen) {
+        self.forget(&row);
+        let doubts = self.doubts.get(&row.table).copied();
+        self.statics.put(row, (seen, doubts));
+        if self.statics.len() > self.max {
+            self.statics.pop_lru();
+        }
+    }
+
     /// Discards the context of a row because it must no longer be sent.
     pub(crate) fn forget(&mut self, row: &RowName) {
         self.known.pop(row);
+        self.statics.pop(row);
         self.forgotten.pop(row);
     }
 
     /// Discards the contexts of the tables that pass the test.
     pub(crate) fn forget_tables(&mut self, is_gone: impl Fn(&TableName) -> bool) {
-        let rows = self.known.iter().map(|(row, _)| row);
+        let rows = self.known.iter().chain(&self.statics).map(|(row, _)| row);
         for row in rows.filter(|row| is_gone(&row.table)).cloned().collect::<Vec<_>>() {
             self.forget(&row);
         }
@@ -158,8 +176,7 @@ impl Contexts {
 
     /// Discards all contexts.
     pub(crate) fn clear(&mut self) {
-        self.known.clear();
-        self.forgotten.clear();
+        *self = Self::new(self.max);
     }
 }
 

@@ -23,6 +23,7 @@ mod waiting;
 mod watch;
 mod write;
 
+use std::cell::RefCell;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,7 +35,7 @@ use types::Consistency;
 
 use crate::caret::caret;
 use crate::catalog::{Catalog, column_names};
-use crate::causal::Contexts;
+use crate::causal::{Contexts, RowName, TableName};
 use crate::command::{CausalMode, Command};
 use crate::common::access::Access;
 use crate::common::host::CQL_PORT;
@@ -298,16 +299,23 @@ impl Shell {
             let error = error.to_string();
             ShellError::Syntax { place: caret(text, &error).unwrap_or_default(), error }
         })?;
-        self.doubt_contexts(bulk.table()).await;
-        let runner = BulkRunner { session: &self.session, asks: self.is_typed() };
+        let table = self.doubt_contexts(bulk.table()).await;
+        let asks = self.is_typed();
+        let contexts = RefCell::new(&mut self.contexts);
+        let on_change = |key| {
+            if let Some(table) = table.clone() {
+                contexts.borrow_mut().forget(&RowName { table, key });
+            }
+        };
+        let runner = BulkRunner { session: &self.session, asks, on_change: &on_change };
         let said = Box::pin(runner.run(bulk)).await?;
         Ok(self.output.screen.say(&said)?)
     }
 
-    /// Notes that any row of a table may be about to change.
-    async fn doubt_contexts(&mut self, table: &Qualified) {
-        if let Ok(Some(table)) = self.catalog.siblings_table(&self.session, table).await {
-            self.contexts.doubt(table.name);
-        }
+    /// Notes that any row of a table may be about to change. Returns its name if it has contexts.
+    async fn doubt_contexts(&mut self, table: &Qualified) -> Option<TableName> {
+        let table = self.catalog.siblings_table(&self.session, table).await.ok()??;
+        self.contexts.doubt(table.name.clone());
+        Some(table.name)
     }
 }

@@ -25,6 +25,10 @@ pub(crate) struct Seen {
 }
 
 impl Seen {
+    pub(crate) fn is_paired(&self) -> bool {
+        self.context.starts_with(&[PAIR])
+    }
+
     /// Adds the context of the static columns.
     pub(crate) fn paired(self, statics: &Self) -> Self {
         let length = u32::try_from(self.context.len()).unwrap_or(u32::MAX).to_be_bytes();
@@ -126,7 +130,7 @@ fn remember_static(row: &Row, name: RowName, contexts: &mut Contexts) {
     if let Some((_, Some(context))) = context(row)
         && !matches!(contexts.recall(&name), Recall::Known(Seen { versions: 2.., .. }))
     {
-        contexts.remember(name, Seen { context, versions: 1 });
+        contexts.remember_static(name, Seen { context, versions: 1 });
     }
 }
 
@@ -235,13 +239,7 @@ impl RewrittenWrite {
         let versions = versions(row);
         let is_expected = versions <= u32::from(!self.is_removal);
         let are_shown = self.is_shown && is_whole(&answer.rows);
-        contexts.forget(&self.row);
-        if let Some(name) = &self.static_row {
-            contexts.forget(name);
-            if is_expected && self.has_newest_static(row) {
-                remember_static(row, name.clone(), contexts);
-            }
-        }
+        self.rows().for_each(|row| contexts.forget(row));
         if let Some((context, _)) = context(row)
             && (is_expected || are_shown)
         {
@@ -255,11 +253,23 @@ impl RewrittenWrite {
         }
     }
 
-    /// Whether the newest version of the static columns is from the same write as `row`.
-    fn has_newest_static(&self, row: &Row) -> bool {
-        let places = (0..row.columns().len()).rev().take(self.appended).skip(APPENDED.len());
-        let mut times = places.filter_map(|place| row.value(place).ok()?);
-        times.all(|time| Some(time) == selected(row, "writetime"))
+    /// Stores the context of the static columns, if `read` shows no version but this write's.
+    /// Returns their number of versions.
+    pub(crate) fn observe_static(
+        &self,
+        written: &Answer,
+        read: &Answer,
+        contexts: &mut Contexts,
+    ) -> u32 {
+        let (Some(name), Some(newest)) = (&self.static_row, read.rows.first()) else { return 0 };
+        let versions = versions(newest);
+        let is_own = written.rows.iter().any(|row| written_us(row) == written_us(newest));
+        if let Some((context, _)) = context(newest)
+            && (versions == 0 || (versions == 1 && is_own))
+        {
+            contexts.remember_static(name.clone(), Seen { context, versions });
+        }
+        versions
     }
 }
 

@@ -54,8 +54,6 @@ pub(crate) struct RewrittenWrite {
     pub(crate) row: RowName,
     /// The static columns, if they are written together with a regular row.
     pub(crate) static_row: Option<RowName>,
-    /// How many columns were appended.
-    pub(crate) appended: usize,
     /// Whether the user's statement has a RETURNING clause.
     pub(crate) is_shown: bool,
     /// Whether the statement deletes the whole row.
@@ -162,26 +160,13 @@ impl RewrittenWrite {
         let (using, returning) = clauses(&mut statement);
         let takes_context = using.context().is_none();
         let level = using.consistency();
-        let shown = returning.len();
-        // These make the server return the static context, and tell which write it ends with.
-        for column in table.statics.iter().filter(|_| static_row.is_some()) {
-            let arguments = vec![Selector::Column(Name::new(column))];
-            returning.push(Selector::Call { function: "maxwritetime".into(), arguments }.into());
-        }
+        let is_shown = !returning.is_empty();
         returning.extend(asked());
-        let appended = returning.len() - shown;
-        let is_shown = shown > 0;
-        Some(Self {
-            statement,
-            row,
-            static_row,
-            appended,
-            is_shown,
-            is_removal,
-            takes_context,
-            level,
-        })
+        Some(Self { statement, row, static_row, is_shown, is_removal, takes_context, level })
     }
+
+    /// How many columns were appended.
+    pub(crate) const APPENDED: usize = APPENDED.len();
 
     /// Returns the row that is written, and then its static columns if they are written too.
     pub(crate) fn rows(&self) -> impl Iterator<Item = &RowName> {

@@ -21,6 +21,9 @@ const ROWS_MAX: usize = 10_000;
 /// The most bytes that it is split into: the nodes' default limit for what a statement writes.
 const BYTES_MAX: usize = 64 << 20;
 
+/// A longer key may exceed the nodes' limit of 64 KiB once it is encoded.
+const KEY_BYTES_MAX: usize = 60 << 10;
+
 /// A statement's text, cut at each call of `uuid()`, `now()` or another function of the clock.
 ///
 /// The server evaluates a call once for all rows, so it must become a constant before a split.
@@ -153,7 +156,13 @@ fn take_rows(
         let pairs = rows.iter().flat_map(|row| choices.iter().map(move |it| [&row[..], &it[..]]));
         rows = pairs.map(|pair| pair.concat()).collect();
     }
-    let keyed = rows.into_iter().map(|row| Some((key_of_relations(&row, table)?, row)));
+    // The server must see an invalid key, so that it refuses the whole statement.
+    let is_valid = |key: &Vec<Bytes>| {
+        let bytes: usize = key.iter().map(Bytes::len).sum();
+        bytes < KEY_BYTES_MAX && !(table.partition == 1 && key[0].is_empty())
+    };
+    let key_of = |row: &[Relation]| key_of_relations(row, table).filter(is_valid);
+    let keyed = rows.into_iter().map(|row| Some((key_of(&row)?, row)));
     Some((keyed.collect::<Option<_>>()?, clause))
 }
 

@@ -16,6 +16,7 @@ use std::fmt::Display;
 use std::io::{self, Write as _};
 use std::time::Duration;
 
+use bytes::Bytes;
 use driver::{ExecuteError, Session};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use sql::{Bulk, Function, Qualified, Tone};
@@ -29,15 +30,17 @@ use query::Query;
 
 const RETRIES: Retries = Retries::new(ATTEMPTS);
 
-/// How often the question checks for an answer. A blocking read would ignore Ctrl-C.
+/// How often the confirmation polls the terminal. A blocking read would ignore Ctrl-C.
 const ANSWER_POLL: Duration = Duration::from_millis(20);
 
 /// Executes bulk statements.
-#[derive(Debug, Clone, Copy)]
+#[derive(Clone, Copy)]
 pub(crate) struct BulkRunner<'a> {
     pub(crate) session: &'a Session,
     /// Whether to count the rows and ask before the first write.
     pub(crate) asks: bool,
+    /// Gets the primary key of each row that a DELETE or UPDATE has changed.
+    pub(crate) on_change: &'a dyn Fn(Vec<Bytes>),
 }
 
 /// Why a bulk statement failed.

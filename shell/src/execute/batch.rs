@@ -33,6 +33,8 @@ struct Part {
     causal: Option<Result<String, String>>,
     /// Whether it writes only one CQL partition, so that a refusal leaves nothing written.
     is_atomic: bool,
+    /// Whether a context includes that of static columns, which must not fail the batch.
+    has_pairs: bool,
     rows: BTreeSet<RowName>,
     /// The tables in which it writes rows whose keys the shell cannot tell.
     unnamed: BTreeSet<TableName>,
@@ -107,6 +109,7 @@ impl Shell {
                     if let Some(seen) = self.context_for(&writing, &table, reads).await? {
                         add_context(&mut statement, &seen.context);
                         has_contexts = true;
+                        part.has_pairs |= seen.is_paired();
                     }
                     part.rows.extend(writing.rows().cloned());
                 } else if may_outdate(&statement, &table) {
@@ -167,7 +170,7 @@ impl Shell {
             let share = format!("in {} of {all} partitions, ", refusals.len());
             let share = if all > 1 { &share } else { "" };
             warn(&format!(
-                "{share}the write was sent without contexts, and may have left siblings: {why}"
+                "{share}the write was sent without contexts, so existing rows have siblings: {why}"
             ));
         }
         if written > 0 {
@@ -218,7 +221,10 @@ impl Part {
         let may_help = match error.kind {
             // The printed text is valid, but may have too many tokens.
             ServerErrorKind::Syntax => true,
-            ServerErrorKind::Invalid if self.is_atomic => !says("an operator has cancelled"),
+            _ if error.message.contains("partitions are written") => false,
+            ServerErrorKind::Invalid if self.is_atomic || self.has_pairs => {
+                !says("an operator has cancelled")
+            }
             ServerErrorKind::Invalid => says("Batch too large") || says("request of"),
             _ => false,
         };

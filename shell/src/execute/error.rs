@@ -37,7 +37,7 @@ pub(crate) enum ShellError {
     UnknownNode { number: usize },
     #[error(
         "nothing was written, because of the siblings above: to replace them, SET each column \
-         in which they differ"
+         in which they differ, or repeat a DELETE"
     )]
     UnseenSiblings,
     #[error("no help on {topic}; HELP lists all topics")]

@@ -52,9 +52,15 @@ impl Shell {
         table: &SiblingsTable,
     ) -> Result<Done, ShellError> {
         let mut reads = FirstReads::new(writing.level);
-        let used = self.context_for(writing, table, &mut reads).await?;
+        let mut used = self.context_for(writing, table, &mut reads).await?;
         reads.permit_write()?;
-        let answer = match self.send_write(writing, used.as_ref()).await {
+        let mut sent = self.send_write(writing, used.as_ref()).await;
+        // The static columns must not keep the row from being written. A sibling is reported below.
+        if used.as_ref().is_some_and(Seen::is_paired) && sent.as_ref().is_err_and(is_invalid) {
+            used = self.recalled(&writing.row);
+            sent = self.send_write(writing, used.as_ref()).await;
+        }
+        let answer = match sent {
             Ok(answer) => answer,
             Err(error) => {
                 self.refused(&error, writing.rows());
@@ -67,7 +73,7 @@ impl Shell {
         if writing.is_shown {
             let mut printer = Printer::new(self.format, self.look());
             let shown = RewrittenWrite::shown(&answer);
-            let page = self.cut(&answer, shown, writing.appended).await;
+            let page = self.cut(&answer, shown, RewrittenWrite::APPENDED).await;
             note_context(&page, &mut self.shown_context);
             self.output.data(&printer.page(&page))?;
             done = done.with(&printer);
@@ -75,6 +81,17 @@ impl Shell {
         let written = writing.observe(&answer, used.as_ref(), &mut self.contexts).to_string();
         if !written.is_empty() {
             self.output.screen.say(&written)?;
+        }
+        // RETURNING shows only the newest version of the static columns.
+        if let Some(name) = &writing.static_row
+            && answer.is_rows
+            && let Ok(Some((_, read))) = self.read_row(name, table, &mut reads).await
+            && let count @ 2.. = writing.observe_static(&answer, &read, &mut self.contexts)
+        {
+            self.output.screen.say(&format!(
+                "the static columns now have {count} siblings: SELECT DISTINCT them, then write \
+                 them to resolve them"
+            ))?;
         }
         Ok(done)
     }
@@ -133,13 +150,16 @@ impl Shell {
             return Ok(None);
         }
         if self.causal() == CausalMode::Auto {
-            for row in writing.rows().skip(usize::from(!writing.is_update(table))) {
+            // A DELETE with an outdated context would leave the row.
+            let is_doubtful = matches!(self.contexts.recall(&writing.row), Recall::Doubtful(_));
+            let reads_row = writing.is_update(table) || (writing.is_removal && is_doubtful);
+            for row in writing.rows().skip(usize::from(!reads_row)) {
                 self.read_first(row, table, reads).await?;
             }
         }
         reads.removed.extend(writing.is_removal.then(|| writing.row.clone()));
-        let mut seen = self.recalled(&writing.row, writing.is_removal);
-        let statics = writing.static_row.as_ref().and_then(|row| self.recalled(row, false));
+        let mut seen = self.recalled(&writing.row);
+        let statics = writing.static_row.as_ref().and_then(|row| self.recalled(row));
         let Some(statics) = statics else { return Ok(seen) };
         // The server accepts the static context only beside one of the row. A row that does not
         // exist has a context too, which replaces no version that the user has not seen.
@@ -158,10 +178,8 @@ impl Shell {
     }
 
     /// Returns the stored context of a row, if any.
-    fn recalled(&mut self, row: &RowName, is_removal: bool) -> Option<Seen> {
+    fn recalled(&mut self, row: &RowName) -> Option<Seen> {
         match self.contexts.recall(row) {
-            // Without a context, the server reads the row and deletes what it finds.
-            Recall::Doubtful(_) if is_removal => None,
             Recall::Known(seen) | Recall::Doubtful(seen) => Some(seen),
             Recall::Unknown => None,
             Recall::Forgotten => {

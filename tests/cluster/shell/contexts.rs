@@ -45,7 +45,12 @@ fn writes_and_imports_replace_the_old_rows() -> Result<()> {
         (read, "INSERT INTO t (k, c, v) VALUES (1, 1, 'b'), (1, 2, 'c')", "b, c, 1,1"),
         (auto, &format!("BEGIN BATCH {delete}; {insert}; APPLY BATCH"), "b, a,w 1,2"),
         (read, &format!("TRUNCATE other; {update} c = 1"), "b,w a,w 1,1"),
-        (read, &format!("{copy} WITH REPLACE = true; {delete}; {update} c = 2"), "b,w c,x 1,2"),
+        (
+            read,
+            &format!("{auto}; {copy} WITH REPLACE = true; {delete}; {update} c = 2"),
+            "b,w c,x 1,2",
+        ),
+        (read, &format!("UPDATE t SET w = 'x' WHERE c = 1 ALLOW FILTERING; {delete}"), "a,w 1,1"),
         ("", &format!("{copy} WITH REPLACE = true"), "b,x a,w c,x 1,2"),
         ("", &format!("{copy} WITH REPLACE = true AND SKIPCOLS = 'w'"), "b,w a,w c, 1,2"),
     ] {
@@ -125,6 +130,36 @@ fn an_update_with_in_writes_each_partition_or_says_why_not() -> Result<()> {
         let said = shell(&format!("{}; {read}; {}", update(""), update(&"x".repeat(bytes))))?;
         ensure!(said.status.success() && said.stderr.contains(why), "{}", said.stderr);
         assert_eq!(shell(&read)?.stdout.lines().count(), 1 + 2 * 150);
+    }
+    cluster.finish()
+}
+
+#[test]
+fn the_writes_of_another_client_are_neither_lost_nor_hidden() -> Result<()> {
+    let cluster = Cluster::builder("shell-others").nodes(1).start_app(&[TABLE])?;
+    let home = place::scratch("shell-others")?;
+    let mut shell = person(&cluster.addresses()[0].to_string(), home.path())?;
+    let mut other = cluster.nodes()[0].client()?;
+    let insert = |c| format!("INSERT INTO app.t (k, c, v, s) VALUES (1, {c}, 'own', {c});");
+    for (theirs, line, wanted) in [
+        ("", "CAUSAL ON".to_owned(), ""),
+        ("", insert(1), ""),
+        ("UPDATE app.t SET s = 9 WHERE k = 1 IF EXISTS", insert(2), "now have 2 siblings"),
+        ("TRUNCATE app.t", insert(3), "(done"),
+        ("", "SELECT * FROM app.t;".to_owned(), "(1 row"),
+        ("TRUNCATE app.t", insert(4), "(done"),
+        ("", "INSERT INTO app.t (k, c) VALUES (1 + 1, 1);".to_owned(), "(done"),
+        (
+            "UPDATE app.t SET v = 'theirs' WHERE k = 1 AND c = 4 IF EXISTS",
+            "DELETE FROM app.t WHERE k = 1 AND c = 4;".to_owned(),
+            "row still has 1 version",
+        ),
+    ] {
+        if !theirs.is_empty() {
+            other.run(theirs)?;
+        }
+        let said = ask(&mut shell, &line)?;
+        ensure!(said.contains(wanted), "{line}: {said}");
     }
     cluster.finish()
 }
@@ -227,7 +262,7 @@ impl Model {
                         "BEGIN BATCH {text}; {}; APPLY BATCH",
                         self.write(random, k, n + 100)
                     ),
-                    7 => text.replace("AND c = ", "AND c = 0 + "),
+                    7 if self.is_auto => text.replace("AND c = ", "AND c = 0 + "),
                     _ => text,
                 };
                 if !is_true {

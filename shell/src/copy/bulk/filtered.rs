@@ -157,7 +157,7 @@ impl Plan<'_> {
         let verb = if self.removes_rows { "deleted" } else { "updated" };
         let writer = RowWriter {
             plan: self,
-            session,
+            runner,
             query: &query,
             if_exists,
             if_unchanged,
@@ -235,7 +235,7 @@ fn equalities(columns: &[Column]) -> Vec<Relation> {
 /// Writes the rows that the query finds.
 struct RowWriter<'a> {
     plan: &'a Plan<'a>,
-    session: &'a Session,
+    runner: BulkRunner<'a>,
     query: &'a Query<'a>,
     if_exists: Prepared,
     /// Its markers are the key and the values of a match. `None` if a match has no values.
@@ -296,6 +296,7 @@ impl RowWriter<'_> {
             let error = match self.send(row).await {
                 Ok(answer) if answer.applied() == Ok(true) => {
                     self.query.report_warnings(&answer);
+                    (self.runner.on_change)(row.key.iter().flatten().cloned().collect());
                     return Outcome::Applied;
                 }
                 // The scan shows only the newest version of the static columns.
@@ -328,7 +329,7 @@ impl RowWriter<'_> {
             }
             _ => self.if_exists.bind_raw(row.key.clone()),
         };
-        self.session.execute(request.map_err(|error| unsent(&error))?).await
+        self.runner.session.execute(request.map_err(|error| unsent(&error))?).await
     }
 
     fn key_of(&self, row: &Match) -> String {
