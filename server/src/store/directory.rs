@@ -309,16 +309,11 @@ mod tests {
         directory.replace("identity", b"second").unwrap();
         assert_eq!(directory.read("identity").unwrap().unwrap(), b"second");
         assert_eq!(names(home.path()), ["identity", "lock"]);
-    }
 
-    #[test]
-    fn file_that_cannot_be_written_is_an_error_and_the_old_one_stays() {
-        let home = tempfile::tempdir().unwrap();
-        let directory = DataDirectory::lock(home.path()).unwrap();
-        directory.replace("identity", b"old").unwrap();
+        // A file that cannot be written is an error, and the old one stays.
         fs::create_dir(home.path().join("identity.new")).unwrap();
         let refused = directory.replace("identity", b"new").unwrap_err();
         assert!(matches!(refused, EngineError::Io { .. }), "{refused}");
-        assert_eq!(directory.read("identity").unwrap().unwrap(), b"old");
+        assert_eq!(directory.read("identity").unwrap().unwrap(), b"second");
     }
 }

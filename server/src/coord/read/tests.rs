@@ -112,10 +112,7 @@ fn a_row_that_no_replica_has_is_empty() {
 
 #[test]
 fn a_digest_mismatch_fetches_the_row_and_repairs_before_the_answer() {
-    let (mut op, _) = op(Consistency::Quorum);
-    op.on_row(host(1), Some(row(2)));
-    assert_eq!(op.on_digest(host(2), row(5).digest())[..], [ask_row(2)]);
-    assert_eq!(op.on_row(host(2), Some(row(5)))[..], [repair(1, row(5))]);
+    let mut op = repairing(&[], &[]);
     assert_eq!(op.on_repaired(host(1), true)[..], [found(row(5), 2, 0)]);
     assert!(op.on_deadline().is_empty());
 }
@@ -167,7 +164,7 @@ fn read_repair_does_not_block_once_a_write_quorum_has_the_row() {
 fn repairing(down: &[u128], stand_ins: &[(u128, u128)]) -> ReadOp {
     let (mut op, _) = op_with(Consistency::Quorum, down, stand_ins, None);
     op.on_row(host(1), Some(row(2)));
-    op.on_digest(host(2), row(5).digest());
+    assert_eq!(op.on_digest(host(2), row(5).digest())[..], [ask_row(2)]);
     assert_eq!(op.on_row(host(2), Some(row(5)))[..], [repair(1, row(5))]);
     op
 }
@@ -249,11 +246,13 @@ fn a_slow_replica_triggers_a_speculative_retry() {
 }
 
 #[test]
-fn a_stand_in_that_has_the_row_counts_and_is_reported() {
-    let (mut op, steps) = op_with(Consistency::Quorum, &[2, 3], &[(2, 8), (3, 9)], None);
-    assert_eq!(steps[..], [ask_row(1), ask_row(8)]);
-    op.on_row(host(1), Some(row(2)));
-    assert_eq!(op.on_row(host(8), Some(row(2)))[..], [found(row(2), 1, 1)]);
+fn a_stand_in_that_has_the_row_counts_and_is_reported_but_gets_no_read_repair() {
+    for counter in [2, 5] {
+        let (mut op, steps) = op_with(Consistency::Quorum, &[2, 3], &[(2, 8), (3, 9)], None);
+        assert_eq!(steps[..], [ask_row(1), ask_row(8)]);
+        op.on_row(host(1), Some(row(counter)));
+        assert_eq!(op.on_row(host(8), Some(row(2)))[..], [found(row(counter), 1, 1)]);
+    }
 }
 
 #[test]
@@ -263,13 +262,6 @@ fn a_stand_in_that_lacks_the_row_does_not_count() {
     assert_eq!(op.on_row(host(8), None)[..], [ask_row(9)]);
     let unavailable = ReadError::Unavailable { level: Consistency::Quorum, required: 2, alive: 1 };
     assert_eq!(op.on_row(host(9), None)[..], [ReadStep::Answer(Err(unavailable))]);
-}
-
-#[test]
-fn a_stand_in_gets_no_read_repair() {
-    let (mut op, _) = op_with(Consistency::Quorum, &[2, 3], &[(2, 8), (3, 9)], None);
-    op.on_row(host(1), Some(row(5)));
-    assert_eq!(op.on_row(host(8), Some(row(2)))[..], [found(row(5), 1, 1)]);
 }
 
 #[test]

@@ -70,13 +70,6 @@ fn the_client_is_answered_when_its_level_is_met_and_only_once() {
 }
 
 #[test]
-fn at_one_the_answer_follows_the_stamp_and_the_row_goes_to_all() {
-    let mut op = op(Consistency::One);
-    assert_eq!(op.on_stamped()[..], sends());
-    assert_eq!(op.on_acknowledged(host(1))[..], [answered(1)]);
-}
-
-#[test]
 fn the_answer_waits_for_the_local_fsync() {
     let mut op = op(Consistency::Quorum);
     op.on_stamped();
@@ -90,9 +83,10 @@ fn the_answer_waits_for_the_local_fsync() {
 }
 
 #[test]
-fn at_all_every_replica_counts() {
+fn at_all_every_replica_counts_once() {
     let mut op = stamped(Consistency::All);
     assert!(op.on_acknowledged(host(2)).is_empty());
+    assert!(op.on_acknowledged(host(2)).is_empty(), "a duplicate");
     assert_eq!(op.on_acknowledged(host(3))[..], [answered(3), hinted_to_self(&[])]);
 }
 
@@ -105,17 +99,12 @@ fn a_write_fails_early_when_no_response_is_outstanding() {
 }
 
 #[test]
-fn a_duplicate_acknowledgement_counts_once() {
-    let mut op = stamped(Consistency::All);
-    assert!(op.on_acknowledged(host(2)).is_empty());
-    assert!(op.on_acknowledged(host(2)).is_empty());
-}
-
-#[test]
 fn at_the_deadline_the_client_gets_the_counts() {
     let mut op = stamped(Consistency::Quorum);
     let ended = [timeout(Consistency::Quorum, 1, 2), hinted_to_self(&[2, 3])];
     assert_eq!(op.on_deadline()[..], ended);
+    assert!(op.is_finished());
+    assert!(op.on_acknowledged(host(2)).is_empty(), "hints are stored once");
 }
 
 #[test]
@@ -173,9 +162,9 @@ fn only_errors_after_the_stamp_may_have_applied() {
 }
 
 #[test]
-fn a_replica_that_never_responds_gets_a_hint() {
+fn at_one_the_answer_follows_the_stamp_and_a_replica_that_never_responds_gets_a_hint() {
     let mut op = op(Consistency::One);
-    op.on_stamped();
+    assert_eq!(op.on_stamped()[..], sends());
     assert_eq!(op.on_acknowledged(host(1))[..], [answered(1)]);
     assert!(op.on_acknowledged(host(3)).is_empty());
     assert_eq!(op.on_deadline()[..], [hinted_to_self(&[2])]);
@@ -199,12 +188,4 @@ fn a_stamped_write_that_all_others_refuse_is_a_timeout() {
     op.on_refused(host(2), &WriteError::NoSpace);
     let ended = [timeout(Consistency::Quorum, 0, 2), hinted_to_self(&[])];
     assert_eq!(op.on_refused(host(3), &WriteError::NoSpace)[..], ended);
-}
-
-#[test]
-fn hints_are_stored_once() {
-    let mut op = stamped(Consistency::Quorum);
-    op.on_deadline();
-    assert!(op.is_finished());
-    assert!(op.on_acknowledged(host(2)).is_empty());
 }

@@ -5,6 +5,7 @@ use schema::testing::host;
 use super::*;
 
 const QUICK: Duration = Duration::from_millis(500);
+const DOWN: Option<LivenessChange> = Some(LivenessChange::Down { hold: Duration::ZERO });
 
 /// Another node's view of host 1, and the current time.
 struct Scene {
@@ -104,10 +105,7 @@ fn two_failed_probes_mark_a_suspect_node_down() {
     scene.miss();
     assert_eq!(scene.asked(Outcome::NoResponse), None);
     assert!(scene.is_alive());
-    assert_eq!(
-        scene.asked(Outcome::NoResponse),
-        Some(LivenessChange::Down { hold: Duration::ZERO })
-    );
+    assert_eq!(scene.asked(Outcome::NoResponse), DOWN);
     assert!(!scene.is_alive());
 }
 
@@ -122,21 +120,11 @@ fn repeated_failed_probes_mark_a_node_down_despite_heartbeats() {
         assert_eq!(scene.asked(Outcome::Gone), None);
         scene.hear();
     }
-    assert_eq!(
-        scene.asked(Outcome::NoResponse),
-        Some(LivenessChange::Down { hold: Duration::ZERO })
-    );
+    assert_eq!(scene.asked(Outcome::NoResponse), DOWN);
     scene.hear();
     assert_eq!(scene.asked(Outcome::NoResponse), None);
     assert!(!scene.is_alive(), "heartbeats alone do not mark it up");
     assert_eq!(scene.asked(Outcome::Answers), Some(LivenessChange::Up));
-}
-
-#[test]
-fn a_refused_connection_marks_a_suspect_node_down_immediately() {
-    let mut scene = Scene::up();
-    scene.miss();
-    assert_eq!(scene.asked(Outcome::Gone), Some(LivenessChange::Down { hold: Duration::ZERO }));
 }
 
 #[test]
@@ -193,8 +181,7 @@ fn a_restart_clears_the_flapping_history() {
     let mut scene = Scene::up();
     for _ in 0..20 {
         scene.miss();
-        let dead = scene.asked(Outcome::Gone);
-        assert_eq!(dead, Some(LivenessChange::Down { hold: Duration::ZERO }));
+        assert_eq!(scene.asked(Outcome::Gone), DOWN, "one refused connection is enough");
         scene.generation += 1;
         scene.hear();
         assert_eq!(scene.asked(Outcome::Answers), Some(LivenessChange::Up));

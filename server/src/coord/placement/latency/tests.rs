@@ -46,12 +46,7 @@ fn a_slow_peer_comes_last_and_equal_peers_keep_their_order() {
     assert_eq!(order(&latencies, &[1, 2, 3], now), [2, 3, 1]);
     assert_eq!(order(&latencies, &[3, 1, 2], now), [3, 2, 1]);
     assert_eq!(order(&latencies, &[1, 3], now), [3, 1]);
-}
-
-#[test]
-fn a_peer_without_samples_counts_as_fast() {
-    let now = start();
-    let latencies = peers(&[(1, 300), (2, 1)], now);
+    // A peer without samples counts as fast.
     assert_eq!(order(&latencies, &[9, 1, 2], now), [9, 2, 1]);
     assert_eq!(order(&Latencies::default(), &[3, 1, 2], now), [3, 1, 2]);
 }

@@ -100,29 +100,24 @@ fn the_first_acknowledging_replica_in_preference_order_stores_the_hints() {
 }
 
 #[test]
-fn the_hints_of_a_failed_keeper_go_to_another_replica() {
-    let mut sends = AckTracker::new(&targets(Consistency::One, &[2], &[]), host(1));
-    sends.on_failed(host(1));
-    sends.on_acknowledged(host(3));
-    assert_eq!(hints(&sends), [kept(1, 3), kept(2, 3)]);
-}
-
-#[test]
-fn the_hint_of_an_unresponsive_stand_in_goes_to_another_node() {
-    let mut sends = AckTracker::new(&targets(Consistency::One, &[2], &[(2, 9)]), host(1));
-    sends.on_acknowledged(host(1));
-    sends.on_acknowledged(host(3));
-    sends.give_up();
-    assert_eq!(hints(&sends), [kept(2, 1)]);
-}
-
-#[test]
-fn a_stand_in_stores_the_hints_if_no_replica_has_the_write() {
-    let mut sends = AckTracker::new(&targets(Consistency::One, &[2], &[(2, 9)]), host(1));
-    sends.on_failed(host(1));
-    sends.on_failed(host(3));
-    sends.on_acknowledged(host(9));
-    assert_eq!(hints(&sends), [kept(1, 9), kept(3, 9)]);
+fn the_hints_of_a_keeper_that_fails_or_does_not_respond_go_to_a_node_with_the_write() {
+    for (stand_ins, failed, acknowledged, gives_up, expected) in [
+        (vec![], vec![1], vec![3], false, vec![kept(1, 3), kept(2, 3)]),
+        (vec![(2, 9)], vec![], vec![1, 3], true, vec![kept(2, 1)]),
+        (vec![(2, 9)], vec![1, 3], vec![9], false, vec![kept(1, 9), kept(3, 9)]),
+    ] {
+        let mut sends = AckTracker::new(&targets(Consistency::One, &[2], &stand_ins), host(1));
+        for number in failed {
+            sends.on_failed(host(number));
+        }
+        for number in acknowledged {
+            sends.on_acknowledged(host(number));
+        }
+        if gives_up {
+            sends.give_up();
+        }
+        assert_eq!(hints(&sends), expected);
+    }
 }
 
 #[test]

@@ -17,26 +17,16 @@ fn hinted(hints: &[(u128, u128)]) -> WriteStep {
 #[test]
 fn every_replica_is_sent_the_write_at_once_this_node_first() {
     assert_eq!(started(2, Consistency::One).1[..], sends([2, 1, 3]));
-}
-
-#[test]
-fn a_coordinator_that_is_not_a_replica_sends_to_all_replicas() {
-    assert_eq!(started(9, Consistency::All).1[..], sends([1, 2, 3]));
+    assert_eq!(started(9, Consistency::All).1[..], sends([1, 2, 3]), "it is not a replica");
 }
 
 #[test]
 fn the_client_is_answered_when_its_level_is_met_and_only_once() {
     let (mut op, _) = started(1, Consistency::Quorum);
     assert!(op.on_acknowledged(host(3)).is_empty());
+    assert!(op.on_acknowledged(host(3)).is_empty(), "a duplicate counts once");
     assert_eq!(op.on_acknowledged(host(1))[..], [answered(2)]);
     assert_eq!(op.on_acknowledged(host(2))[..], [hinted(&[])]);
-}
-
-#[test]
-fn a_duplicate_acknowledgement_counts_once() {
-    let (mut op, _) = started(1, Consistency::Quorum);
-    assert!(op.on_acknowledged(host(3)).is_empty());
-    assert!(op.on_acknowledged(host(3)).is_empty());
 }
 
 #[test]
