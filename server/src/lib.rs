@@ -43,3 +43,6 @@ pub mod serial;
 pub mod store;
 pub mod trace;
 pub mod upkeep;
+
+#[cfg(test)]
+mod fixture;

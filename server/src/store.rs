@@ -153,32 +153,14 @@ fn boot(
 
 #[cfg(test)]
 mod tests {
-    use super::commit::{CommitError, Committer, Mutation, WriteTxn};
-    use super::engine::Family;
+    use super::commit::Committer;
     use super::identity::{Origin, RenewalReason};
     use super::*;
-
-    struct Put(u32);
-
-    impl Mutation for Put {
-        type Answer = ();
-
-        fn size(&self) -> usize {
-            8
-        }
-
-        fn run(self, txn: &mut WriteTxn<'_>) {
-            txn.put(Family::Rows, self.0.to_be_bytes().to_vec(), &b"value"[..]);
-        }
-    }
+    use crate::fixture::{files_with_extension, put_row};
 
     fn open_at(path: &Path, drawn: u128) -> Result<Committer, OpenError> {
         let opened = open(path, &RocksOptions::default(), &mut || drawn)?;
         Ok(Committer::new(opened, Faults::NONE)?)
-    }
-
-    fn write(committer: &mut Committer) -> Result<(), CommitError> {
-        (0..10).try_for_each(|number| committer.run(Put(number)))
     }
 
     #[test]
@@ -195,15 +177,12 @@ mod tests {
     fn truncated_wal_changes_the_store_id_but_not_the_host_id() {
         let home = tempfile::tempdir().unwrap();
         let mut committer = open_at(home.path(), 1).unwrap();
-        write(&mut committer).unwrap();
+        for number in 0..10_u32 {
+            committer.run(put_row(number.to_be_bytes().to_vec().into(), "value")).unwrap();
+        }
         let old = committer.store_identity();
         drop(committer);
-        let mut logs: Vec<_> = std::fs::read_dir(home.path().join("rows"))
-            .unwrap()
-            .map(|entry| entry.unwrap().path())
-            .filter(|path| path.extension().is_some_and(|found| found == "log"))
-            .collect();
-        logs.sort();
+        let logs = files_with_extension(&home.path().join("rows"), "log");
         let log = std::fs::OpenOptions::new().write(true).open(logs.last().unwrap()).unwrap();
         log.set_len(log.metadata().unwrap().len() - 20).unwrap();
         let new = open_at(home.path(), 2).unwrap().store_identity();

@@ -66,8 +66,8 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("store", &[]),
 ];
 
-/// These modules may import every layer.
-const WIRING: &[&str] = &["lib", "node"];
+/// These modules may import every layer. `fixture` is compiled only for tests.
+const WIRING: &[&str] = &["fixture", "lib", "node"];
 
 /// The shell's modules. Each imports only those after it.
 const SHELL: &[&str] = &[

@@ -71,20 +71,15 @@ pub(super) fn has_majority(sight: ClusterView<'_>) -> bool {
 mod tests {
     use std::collections::BTreeSet;
 
-    use ring::Strategy;
-    use schema::testing::{after, create_table, formed, keyspace, member};
-    use schema::{MetadataChange, Snapshot};
+    use schema::Snapshot;
+    use schema::testing::member;
 
     use super::*;
+    use crate::fixture::{create_table_with, metadata_of};
 
     fn summary_of(down: &[u8]) -> Option<String> {
-        let mut keyspace = keyspace("app", Strategy::Simple { replication_factor: 3 });
-        keyspace.sloppy_quorum = Some(false);
-        let schema = [
-            MetadataChange::CreateKeyspace { keyspace, if_not_exists: false },
-            create_table(false),
-        ];
-        let snapshot = Snapshot::new(after(formed(), &schema)).unwrap();
+        let table = create_table_with(|spec| spec.sloppy_quorum = Some(false));
+        let snapshot = Snapshot::new(metadata_of(&[1, 2, 3].map(member), &[table])).unwrap();
         let alive = (1..=3).filter(|it| !down.contains(it)).map(|it| member(it).host);
         let alive: BTreeSet<_> = alive.collect();
         outage(ClusterView { snapshot: &snapshot, alive: &alive, me: member(1).host })

@@ -371,7 +371,6 @@ fn groups(snapshot: &Snapshot, rows: Vec<(RowKey, Bytes)>) -> Vec<Group> {
 #[cfg(test)]
 pub(super) mod tests {
     use repair::cells::{Ranges, Row};
-    use ring::register::ChangeId;
     use schema::testing::{after, alter_table, create_keyspace, create_table, founded};
     use schema::{Alteration, ColumnKind};
     use types::CqlType;
@@ -380,9 +379,7 @@ pub(super) mod tests {
 
     /// A cluster with the table `app.t`.
     pub(in crate::backup) fn stored() -> ClusterMetadata {
-        let made = create_keyspace("app", 1);
-        let value = made.apply(&founded(1), ChangeId(1)).unwrap();
-        create_table(false).apply(&value, ChangeId(2)).unwrap()
+        after(founded(1), &[create_keyspace("app", 1), create_table(false)])
     }
 
     /// A page with one row, whose key lacks the table id and table epoch.

@@ -256,20 +256,17 @@ mod tests {
 
     use super::*;
     use crate::clock::SystemClock;
-    use crate::faults::Faults;
+    use crate::fixture::{open_store, replica_of};
     use crate::peer::encode;
-    use crate::replica::StandInQuota;
-    use crate::store::commit::{QueueLimits, queue};
-    use crate::store::open_in_memory;
+    use crate::store::commit::QueueLimits;
     use crate::store::simulated::MemoryDisk;
 
     #[tokio::test(start_paused = true)]
     async fn sessions_are_independent_limited_and_end_when_their_time_is_over() {
-        let opened = open_in_memory(&MemoryDisk::new(), &mut || 1).unwrap();
-        let (engine, host) = (Arc::clone(&opened.engine), opened.identity.store_identity().host);
-        let (commits, _commit_loop) = queue(opened, QueueLimits::default(), Faults::NONE).unwrap();
-        let replica = Arc::new(Replica::new(engine, commits, StandInQuota::up_to(0)));
-        let cluster = Arc::new(Cluster::new(host));
+        let opened = open_store(&MemoryDisk::new(), 1);
+        let (replica, _commit_loop) = replica_of(opened, QueueLimits::default());
+        let cluster = Arc::new(Cluster::new(replica.store_identity().host));
+        let replica = Arc::new(replica);
         let exports = Arc::new(Exports::new(PathBuf::new(), Arc::new(SystemClock)));
         let node = Participant::new(cluster, replica, Arc::new(SystemClock), SESSION_MAX, exports);
         let is_accepted = async |step| node.execute(step).await.is_ok();

@@ -121,16 +121,16 @@ fn describe(address: SocketAddr, kind: RefusalKind, reason: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::clock::{Clock as _, SystemClock};
 
     fn address(port: u16) -> SocketAddr {
         ([10, 0, 0, 1], port).into()
     }
 
     #[test]
-    #[expect(clippy::disallowed_methods, reason = "the test needs a start time")]
     fn an_outdated_contact_is_an_obstacle_until_it_stops_or_is_outnumbered() {
         let [me, other] = [1, 2].map(|number| schema::testing::member(number).host);
-        let (cluster, now) = (Cluster::new(me), Instant::now());
+        let (cluster, now) = (Cluster::new(me), SystemClock.now());
         cluster.refusals().note(address(1), RefusalKind::Outdated, "old", now);
         assert_eq!(cluster.outdated_obstacle(now), None, "it is a stranger");
         cluster.note_seed("seed", address(1));
@@ -141,9 +141,8 @@ mod tests {
     }
 
     #[test]
-    #[expect(clippy::disallowed_methods, reason = "the test needs a start time")]
     fn a_refusal_is_logged_once_and_reported_while_it_repeats() {
-        let (refusals, now) = (Refusals::default(), Instant::now());
+        let (refusals, now) = (Refusals::default(), SystemClock.now());
         let note = |now| refusals.note(address(1), RefusalKind::ByPeer, "other\ncluster", now);
         let sentence = "10.0.0.1:1 refused a connection from this node: othercluster";
         assert_eq!([note(now), note(now)], [Some(sentence.to_owned()), None]);
@@ -156,9 +155,8 @@ mod tests {
     }
 
     #[test]
-    #[expect(clippy::disallowed_methods, reason = "the test needs a start time")]
     fn many_long_refusals_take_bounded_memory() {
-        let (refusals, now) = (Refusals::default(), Instant::now());
+        let (refusals, now) = (Refusals::default(), SystemClock.now());
         for port in 0..640 {
             refusals.note(address(port), RefusalKind::ByThisNode, &"x".repeat(3_000), now);
         }

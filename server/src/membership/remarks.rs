@@ -180,7 +180,7 @@ fn lost_vote(old: StoreId, new: &Member) -> String {
 
 #[cfg(test)]
 mod tests {
-    use schema::testing::{after, founded, host, keyspace, member};
+    use schema::testing::{after, create_keyspace, founded, host, member};
     use schema::{Leaving, MetadataChange};
 
     use super::*;
@@ -247,8 +247,7 @@ mod tests {
 
     #[test]
     fn a_simple_strategy_keyspace_is_reported_once_there_are_two_data_centers() {
-        let keyspace = keyspace("app", Strategy::Simple { replication_factor: 2 });
-        let value = cluster(&[MetadataChange::CreateKeyspace { keyspace, if_not_exists: false }]);
+        let value = cluster(&[create_keyspace("app", 2)]);
         assert_eq!(remarks(&value, &[1, 2, 3]), [""; 0]);
         let far = MetadataChange::Join(Member { datacenter: "dc2".to_owned(), ..member(5) });
         let said = remarks(&after(value, &[far]), &[1, 2, 3, 4]);

@@ -32,18 +32,14 @@ pub(super) fn current_table(
 #[cfg(test)]
 mod tests {
     use ring::register::ChangeId;
-    use schema::testing::{after, create_keyspace, create_table, drop_table, formed};
+    use schema::testing::drop_table;
     use schema::{ClusterMetadata, MetadataChange};
 
     use super::*;
-
-    fn with_table() -> ClusterMetadata {
-        after(formed(), &[create_keyspace("app", 3), create_table(false)])
-    }
+    use crate::fixture::{truncate_table, with_table};
 
     fn table_epoch_of(snapshot: &Snapshot) -> TableEpoch {
-        let table = snapshot.table("app", "t").unwrap();
-        table.table_epoch()
+        snapshot.table("app", "t").unwrap().table_epoch()
     }
 
     fn changed(value: &ClusterMetadata, change: &MetadataChange) -> Snapshot {
@@ -52,13 +48,11 @@ mod tests {
 
     #[test]
     fn a_table_epoch_ends_when_the_table_is_truncated_or_dropped() {
-        let value = with_table();
+        let value = with_table(3);
         let before = Snapshot::new(value.clone()).unwrap();
         let table_epoch = table_epoch_of(&before);
         assert_eq!(current_table(&before, table_epoch).unwrap().name, "t");
-        let truncate =
-            MetadataChange::Truncate { keyspace: "app".to_owned(), name: "t".to_owned() };
-        for change in [truncate, drop_table(false)] {
+        for change in [truncate_table(), drop_table(false)] {
             let after = changed(&value, &change);
             let ended = Refusal::TableEnded { epoch: after.epoch() };
             assert_eq!(current_table(&after, table_epoch).unwrap_err(), ended);
@@ -67,11 +61,9 @@ mod tests {
 
     #[test]
     fn a_table_epoch_from_newer_metadata_is_unknown_and_not_ended() {
-        let value = with_table();
+        let value = with_table(3);
         let before = Snapshot::new(value.clone()).unwrap();
-        let truncate =
-            MetadataChange::Truncate { keyspace: "app".to_owned(), name: "t".to_owned() };
-        let truncated = table_epoch_of(&changed(&value, &truncate));
+        let truncated = table_epoch_of(&changed(&value, &truncate_table()));
         let next = TableEpoch { table: truncated.table + 1, epoch: 0 };
         for unknown in [truncated, next] {
             let refusal = Refusal::UnknownTable { table: unknown.table };

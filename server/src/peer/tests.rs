@@ -9,13 +9,14 @@ use bytes::Bytes;
 use futures::FutureExt;
 use ring::{HostId, StoreId};
 use schema::testing::host;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 use tokio::sync::Notify;
 use uuid::Uuid;
 
 use super::*;
 use crate::clock::{Clock, SystemClock};
-use crate::network::TcpNetwork;
+use crate::fixture::{bind_listener, pool_options};
 use crate::trace::{Component, Trace};
 
 mod golden;
@@ -58,40 +59,31 @@ impl Handshake for Local {
     fn met(&self, _: &Hello) {}
 }
 
-/// Responds to reads with the request's body, and ignores pings.
+/// Responds to reads with the request's body and a trace event, and ignores pings.
 struct Echo;
 
-/// Blocks each request until the test releases it, and signals its start and its end.
+/// Responds to pings immediately, and counts the other requests.
 #[derive(Default)]
-struct Slow {
+struct Counting {
+    count: AtomicUsize,
+    /// Whether it blocks each of those until the test notifies `finish`.
+    is_slow: bool,
     begun: Notify,
     finish: Notify,
     finished: Notify,
 }
-
-impl Handler for Slow {
-    async fn handle(&self, _: Arc<Hello>, _: ReceivedRequest) -> Option<(PeerAnswer, Body)> {
-        self.begun.notify_one();
-        self.finish.notified().await;
-        self.finished.notify_one();
-        Some((PeerAnswer::Applied, Body::new()))
-    }
-
-    fn epoch(&self) -> u64 {
-        42
-    }
-}
-
-/// Counts the requests that it has read.
-#[derive(Default)]
-struct Counting(AtomicUsize);
 
 impl Handler for Counting {
     async fn handle(&self, _: Arc<Hello>, received: ReceivedRequest) -> Option<(PeerAnswer, Body)> {
         if received.request == PeerRequest::Ping {
             return Some((PeerAnswer::Pong, Body::new()));
         }
-        self.0.fetch_add(1, Ordering::Relaxed);
+        self.count.fetch_add(1, Ordering::Relaxed);
+        if self.is_slow {
+            self.begun.notify_one();
+            self.finish.notified().await;
+            self.finished.notify_one();
+        }
         Some((PeerAnswer::Applied, Body::new()))
     }
 
@@ -102,16 +94,16 @@ impl Handler for Counting {
 
 impl Handler for Echo {
     async fn handle(&self, _: Arc<Hello>, received: ReceivedRequest) -> Option<(PeerAnswer, Body)> {
-        match received.request {
-            PeerRequest::ReadRow { .. } => {
-                Some((PeerAnswer::Row, Body::from_iter([received.body])))
-            }
-            _ => None,
-        }
+        received.trace.note(Component::Replica, || "reading".to_owned());
+        (received.request == READ).then(|| (PeerAnswer::Row, Body::from_iter([received.body])))
     }
 
     fn epoch(&self) -> u64 {
         42
+    }
+
+    fn trace(&self) -> Trace {
+        Trace::begin(Arc::new(SystemClock), ([127, 0, 0, 9], 7000).into())
     }
 }
 
@@ -127,28 +119,21 @@ fn pool(local: Arc<dyn Handshake>) -> Pool {
 }
 
 fn pool_of(local: Arc<dyn Handshake>, queue_max: usize) -> Pool {
-    let options = PoolOptions {
-        connect_timeout: Duration::from_secs(5),
-        frame_bytes_max: 1 << 20,
-        queue_max,
-        check_interval: CHECK_INTERVAL,
-        clock: Arc::new(SystemClock),
-        network: Arc::new(TcpNetwork::default()),
-    };
-    Pool::new(local, options)
+    let (frame_bytes_max, check_interval) = (1 << 20, CHECK_INTERVAL);
+    Pool::new(local, PoolOptions { frame_bytes_max, queue_max, check_interval, ..pool_options() })
 }
 
 #[expect(clippy::disallowed_methods, reason = "the server task of the test")]
 async fn serve(local: Arc<dyn Handshake>, handler: Arc<impl Handler>) -> SocketAddr {
-    let listener =
-        Listener::bind(&TcpNetwork::default(), ([127, 0, 0, 1], 0).into(), 1 << 20).await.unwrap();
-    let address = listener.address().unwrap();
+    let (listener, address) = bind_listener(1 << 20).await;
     tokio::spawn(listener.serve(local, handler, Arc::default()));
     address
 }
 
-async fn listener(local: Arc<dyn Handshake>) -> SocketAddr {
-    serve(local, Arc::new(Echo)).await
+/// Starts an [`Echo`] as node 2. Returns the pool of node 1, and a target that expects `host`.
+async fn echo_and_pool(host: Option<HostId>) -> (Pool, Target) {
+    let address = serve(local("c", 2, None), Arc::new(Echo)).await;
+    (pool(local("c", 1, None)), Target { address, host })
 }
 
 async fn ask(
@@ -162,16 +147,19 @@ async fn ask(
     pool.call(to, Class::Rows, 7, request, body, deadline).await
 }
 
+fn read(
+    pool: &Pool,
+    to: Target,
+    body: Bytes,
+) -> impl Future<Output = Result<PeerReply, CallError>> {
+    let deadline = SystemClock.now() + Duration::from_mins(1);
+    pool.call(to, Class::Rows, 7, READ, Body::from_iter([body]), deadline)
+}
+
 #[tokio::test]
 async fn concurrent_requests_get_their_own_responses() {
-    let address = listener(local("c", 2, None)).await;
-    let pool = pool(local("c", 1, None));
-    let to = Target { address, host: Some(host(2)) };
-    let asked = (0..100).map(|number| {
-        let deadline = SystemClock.now() + Duration::from_secs(20);
-        let body = Bytes::from(number.to_string());
-        pool.call(to, Class::Rows, 7, READ, Body::from_iter([body]), deadline)
-    });
+    let (pool, to) = echo_and_pool(Some(host(2))).await;
+    let asked = (0..100).map(|number| read(&pool, to, number.to_string().into()));
     let replies = futures::future::join_all(asked).await;
     for (number, reply) in replies.into_iter().enumerate() {
         let reply = reply.unwrap();
@@ -183,9 +171,7 @@ async fn concurrent_requests_get_their_own_responses() {
 
 #[tokio::test]
 async fn a_request_to_an_unreachable_peer_fails_as_not_sent() {
-    let unused = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = unused.local_addr().unwrap();
-    drop(unused);
+    let address = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
     let to = Target { address, host: None };
     let outcome = ask(&pool(local("c", 1, None)), to, READ, "x").await;
     let nobody = matches!(outcome, Err(CallError::NotSent { nobody_listens: true, .. }));
@@ -194,9 +180,8 @@ async fn a_request_to_an_unreachable_peer_fails_as_not_sent() {
 
 #[tokio::test]
 async fn a_request_without_a_response_is_lost_at_its_deadline() {
-    let address = listener(local("c", 2, None)).await;
-    let to = Target { address, host: None };
-    let outcome = ask(&pool(local("c", 1, None)), to, PeerRequest::Ping, "").await;
+    let (pool, to) = echo_and_pool(None).await;
+    let outcome = ask(&pool, to, PeerRequest::Ping, "").await;
     assert_eq!(outcome.unwrap_err(), CallError::Lost);
 }
 
@@ -214,7 +199,6 @@ async fn a_broken_connection_loses_in_flight_requests_and_is_redialled() {
 
 /// Accepts a connection, completes the handshake and reads the first request.
 async fn greeted(far: &TcpListener) -> tokio::net::TcpStream {
-    use tokio::io::{AsyncReadExt, AsyncWriteExt};
     let (mut stream, _) = far.accept().await.unwrap();
     let mut sink = [0; 4096];
     assert!(stream.read(&mut sink).await.unwrap() > 0);
@@ -228,9 +212,8 @@ async fn greeted(far: &TcpListener) -> tokio::net::TcpStream {
 
 #[tokio::test]
 async fn a_request_is_not_sent_to_a_node_with_another_host_id() {
-    let address = listener(local("c", 2, None)).await;
-    let to = Target { address, host: Some(host(3)) };
-    let outcome = ask(&pool(local("c", 1, None)), to, READ, "x").await;
+    let (pool, to) = echo_and_pool(Some(host(3))).await;
+    let outcome = ask(&pool, to, READ, "x").await;
     assert!(matches!(outcome, Err(CallError::NotSent { .. })), "{outcome:?}");
 }
 
@@ -241,7 +224,7 @@ async fn clusters_do_not_mix() {
         (local("c", 1, Some(1)), local("c", 2, Some(2)), "different clusters"),
     ];
     for (near, far, phrase) in cases {
-        let address = listener(far).await;
+        let address = serve(far, Arc::new(Echo)).await;
         let to = Target { address, host: None };
         match ask(&pool(near), to, READ, "x").await {
             Err(CallError::NotSent { why, .. }) => assert!(why.contains(phrase), "{why}"),
@@ -252,8 +235,7 @@ async fn clusters_do_not_mix() {
 
 #[tokio::test]
 async fn an_in_flight_request_finishes_after_its_connection_breaks() {
-    use tokio::io::{AsyncReadExt, AsyncWriteExt};
-    let slow = Arc::new(Slow::default());
+    let slow = Arc::new(Counting { is_slow: true, ..Counting::default() });
     let address = serve(local("c", 2, None), Arc::clone(&slow)).await;
     let mut stream = tokio::net::TcpStream::connect(address).await.unwrap();
     let mut out = bytes::BytesMut::new();
@@ -274,12 +256,8 @@ async fn an_in_flight_request_finishes_after_its_connection_breaks() {
 
 #[tokio::test]
 async fn an_oversized_request_is_not_sent_and_the_connection_stays_usable() {
-    let address = listener(local("c", 2, None)).await;
-    let pool = pool(local("c", 1, None));
-    let to = Target { address, host: None };
-    let deadline = SystemClock.now() + Duration::from_secs(20);
-    let long = Body::from_iter([Bytes::from(vec![0; 1 << 20])]);
-    let outcome = pool.call(to, Class::Rows, 7, READ, long, deadline).await;
+    let (pool, to) = echo_and_pool(None).await;
+    let outcome = read(&pool, to, vec![0; 1 << 20].into()).await;
     assert!(matches!(outcome, Err(CallError::NotSent { .. })), "{outcome:?}");
     assert_eq!(ask(&pool, to, READ, "x").await.unwrap().body, Bytes::from("x"));
 }
@@ -289,11 +267,8 @@ async fn a_full_queue_rejects_requests_immediately() {
     // The kernel accepts connections on this socket, but nothing ever responds.
     let far = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let pool = pool_of(local("c", 1, None), 2);
-    let deadline = SystemClock.now() + Duration::from_secs(20);
-    let call = || {
-        let to = Target { address: far.local_addr().unwrap(), host: None };
-        pool.call(to, Class::Rows, 7, READ, Body::new(), deadline)
-    };
+    let to = Target { address: far.local_addr().unwrap(), host: None };
+    let call = || read(&pool, to, Bytes::new());
     let mut calls = [call(), call(), call(), call()].map(Box::pin);
     let refused = calls.iter_mut().filter_map(|call| call.as_mut().now_or_never());
     let refused: Vec<_> = refused.map(|outcome| outcome.map(|reply| reply.answer)).collect();
@@ -303,10 +278,7 @@ async fn a_full_queue_rejects_requests_immediately() {
 
 /// Sends a row request and drops its future.
 fn leave(pool: &Pool, address: SocketAddr, body: Bytes) {
-    let to = Target { address, host: None };
-    let deadline = SystemClock.now() + Duration::from_secs(20);
-    let body = Body::from_iter([body]);
-    drop(pool.call(to, Class::Rows, 7, READ, body, deadline));
+    drop(read(pool, Target { address, host: None }, body));
 }
 
 #[tokio::test]
@@ -316,19 +288,17 @@ async fn a_flush_waits_until_the_peer_has_read_requests_without_callers() {
     for queue_max in [100, 1_000] {
         // With the shorter queue, the flush must wait for room for its own ping.
         let pool = pool_of(local("c", 1, None), queue_max);
-        let before = counting.0.load(Ordering::Relaxed);
+        let before = counting.count.load(Ordering::Relaxed);
         (0..100).for_each(|_| leave(&pool, address, Bytes::from(vec![0; 100_000])));
         pool.flush(SystemClock.now() + Duration::from_secs(20)).await;
-        assert_eq!(counting.0.load(Ordering::Relaxed) - before, 100);
+        assert_eq!(counting.count.load(Ordering::Relaxed) - before, 100);
         assert_eq!(pool.counters().lost.get(), 0);
     }
 }
 
 #[tokio::test]
 async fn a_flush_skips_unreachable_peers_and_counts_their_requests() {
-    let unused = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = unused.local_addr().unwrap();
-    drop(unused);
+    let address = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
     let pool = pool(local("c", 1, None));
     (0..10).for_each(|_| leave(&pool, address, Bytes::new()));
     let wait_max = Duration::from_secs(20);
@@ -339,8 +309,7 @@ async fn a_flush_skips_unreachable_peers_and_counts_their_requests() {
 
 #[tokio::test]
 async fn a_flush_ends_at_its_deadline_if_the_peer_does_not_respond() {
-    let address = listener(local("c", 2, None)).await;
-    let pool = pool(local("c", 1, None));
+    let (pool, Target { address, .. }) = echo_and_pool(None).await;
     leave(&pool, address, Bytes::new());
     let flushed = pool.flush(SystemClock.now() + Duration::from_millis(100));
     tokio::time::timeout(Duration::from_secs(20), flushed).await.unwrap();
@@ -349,7 +318,6 @@ async fn a_flush_ends_at_its_deadline_if_the_peer_does_not_respond() {
 /// Starts a proxy to `address` that applies `change` to the bytes sent there.
 #[expect(clippy::disallowed_methods, reason = "the proxy tasks of the test")]
 async fn carry(address: SocketAddr, change: fn(&mut [u8])) -> SocketAddr {
-    use tokio::io::{AsyncReadExt, AsyncWriteExt};
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let carrier = listener.local_addr().unwrap();
     tokio::spawn(async move {
@@ -375,10 +343,7 @@ async fn carry(address: SocketAddr, change: fn(&mut [u8])) -> SocketAddr {
 async fn a_corrupted_request_is_counted_and_closes_the_connection_without_running() {
     let handler = Arc::new(Counting::default());
     let counters = Arc::<PeerCounters>::default();
-    let network = TcpNetwork::default();
-    let bound = Listener::bind(&network, ([127, 0, 0, 1], 0).into(), 1 << 20);
-    let listener = bound.await.unwrap();
-    let address = listener.address().unwrap();
+    let (listener, address) = bind_listener(1 << 20).await;
     let far: Arc<dyn Handshake> = local("c", 2, None);
     tokio::spawn(listener.serve(far, Arc::clone(&handler), Arc::clone(&counters)));
     // The handshake passes unchanged, and one bit of the request's body is flipped.
@@ -390,10 +355,10 @@ async fn a_corrupted_request_is_counted_and_closes_the_connection_without_runnin
     let to = Target { address: carry(address, change).await, host: None };
     let pool = pool(local("c", 1, None));
     assert_eq!(ask(&pool, to, READ, "secret").await.unwrap_err(), CallError::Lost);
-    assert_eq!(handler.0.load(Ordering::Relaxed), 0);
+    assert_eq!(handler.count.load(Ordering::Relaxed), 0);
     assert_eq!(counters.corrupt.get(), 1);
     ask(&pool, to, READ, "public").await.unwrap();
-    assert_eq!(handler.0.load(Ordering::Relaxed), 1);
+    assert_eq!(handler.count.load(Ordering::Relaxed), 1);
 }
 
 /// The peer keeps the connection open but sends nothing after the handshake.
@@ -404,8 +369,7 @@ async fn an_unresponsive_connection_is_closed_and_redialled() {
     let pool = pool(local("c", 1, None));
     let mut kept = Vec::new();
     for round in 1..=2 {
-        let deadline = SystemClock.now() + Duration::from_mins(1);
-        let asked = pool.call(to, Class::Rows, 7, READ, Body::new(), deadline);
+        let asked = read(&pool, to, Bytes::new());
         let (outcome, stream) = tokio::join!(asked, greeted(&far));
         kept.push(stream);
         assert_eq!(outcome.unwrap_err(), CallError::Lost);
@@ -415,63 +379,24 @@ async fn an_unresponsive_connection_is_closed_and_redialled() {
 
 #[tokio::test]
 async fn a_connection_to_a_slow_peer_stays_open() {
-    let slow = Arc::new(Patient::default());
+    let slow = Arc::new(Counting { is_slow: true, ..Counting::default() });
     let address = serve(local("c", 2, None), Arc::clone(&slow)).await;
     let pool = pool(local("c", 1, None));
     let to = Target { address, host: None };
-    let deadline = SystemClock.now() + Duration::from_mins(1);
-    let asked = pool.call(to, Class::Rows, 7, READ, Body::new(), deadline);
+    let asked = read(&pool, to, Bytes::new());
     let finishing = async {
-        slow.0.notified().await;
+        slow.begun.notified().await;
         tokio::time::sleep(50 * CHECK_INTERVAL).await;
-        slow.1.notify_one();
+        slow.finish.notify_one();
     };
     let (outcome, ()) = tokio::join!(asked, finishing);
     assert_eq!(outcome.unwrap().answer, PeerAnswer::Applied);
     assert_eq!(pool.counters().silent.get(), 0);
 }
 
-/// Responds to pings immediately, and blocks other requests until the test releases them.
-#[derive(Default)]
-struct Patient(Notify, Notify);
-
-impl Handler for Patient {
-    async fn handle(&self, _: Arc<Hello>, received: ReceivedRequest) -> Option<(PeerAnswer, Body)> {
-        if received.request == PeerRequest::Ping {
-            return Some((PeerAnswer::Pong, Body::new()));
-        }
-        self.0.notify_one();
-        self.1.notified().await;
-        Some((PeerAnswer::Applied, Body::new()))
-    }
-
-    fn epoch(&self) -> u64 {
-        42
-    }
-}
-
-/// Records a trace event and responds with the request's body.
-struct Telling;
-
-impl Handler for Telling {
-    async fn handle(&self, _: Arc<Hello>, received: ReceivedRequest) -> Option<(PeerAnswer, Body)> {
-        received.trace.note(Component::Replica, || "reading".to_owned());
-        Some((PeerAnswer::Row, Body::from_iter([received.body])))
-    }
-
-    fn epoch(&self) -> u64 {
-        42
-    }
-
-    fn trace(&self) -> Trace {
-        Trace::begin(Arc::new(SystemClock), ([127, 0, 0, 9], 7000).into())
-    }
-}
-
 #[tokio::test]
 async fn a_traced_request_returns_the_events_of_the_peer() {
-    let address = serve(local("c", 2, None), Arc::new(Telling)).await;
-    let (pool, to) = (pool(local("c", 1, None)), Target { address, host: Some(host(2)) });
+    let (pool, to) = echo_and_pool(Some(host(2))).await;
     let untraced = ask(&pool, to, READ, "x").await.unwrap();
     assert_eq!((untraced.part, untraced.body), (None, Bytes::from("x")));
     let trace = Trace::begin(Arc::new(SystemClock), ([127, 0, 0, 1], 7000).into());
@@ -497,8 +422,7 @@ async fn a_link_reconnects_after_a_response_callback_panics() {
         }
     }
 
-    let address = listener(local("c", 2, None)).await;
-    let pool = pool(local("c", 1, None));
+    let (pool, Target { address, .. }) = echo_and_pool(None).await;
     let callback = Arc::new(Panicking(Notify::new()));
     let deadline = SystemClock.now() + Duration::from_secs(20);
     pool.ask_for(callback.clone(), (host(2), address, Class::Rows), 7, READ, Body::new(), deadline);
@@ -526,7 +450,6 @@ impl Handler for Stalling {
 #[tokio::test]
 async fn a_forwarded_write_loses_the_time_that_it_has_waited_in_the_socket() {
     use futures::StreamExt;
-    use tokio::io::AsyncWriteExt;
     let address = serve(local("c", 2, None), Arc::new(Stalling)).await;
     let mut stream = tokio::net::TcpStream::connect(address).await.unwrap();
     let mut out = bytes::BytesMut::new();

@@ -218,26 +218,23 @@ fn has_table_clash(known: &Snapshot, newer: &ClusterMetadata) -> bool {
 mod tests {
     use ring::register::ChangeId;
     use schema::MetadataChange;
-    use schema::testing::{after, create_keyspace, create_table, drop_table, formed, host};
+    use schema::testing::{drop_table, host};
 
     use super::*;
+    use crate::fixture::{truncate_table, with_table};
 
     #[test]
     fn only_a_value_that_undoes_a_removal_of_rows_needs_the_fence() {
-        let with_table = |replication_factor| {
-            let create = create_keyspace("app", replication_factor);
-            Snapshot::new(after(formed(), &[create, create_table(false)])).unwrap()
-        };
+        let snapshot = |replication_factor| Snapshot::new(with_table(replication_factor)).unwrap();
         let changed = |base: &Snapshot, change: MetadataChange| {
             Snapshot::new(change.apply(&base.value, ChangeId(901)).unwrap()).unwrap()
         };
-        let old = with_table(3);
-        let truncate = MetadataChange::Truncate { keyspace: "app".into(), name: "t".into() };
+        let old = snapshot(3);
         let weigh = || MetadataChange::SetWeight { host: host(2), weight: 2 };
         for (known, needs_fence) in [
-            (changed(&old, truncate), true),
+            (changed(&old, truncate_table()), true),
             (changed(&old, drop_table(false)), true),
-            (changed(&with_table(1), weigh()), true),
+            (changed(&snapshot(1), weigh()), true),
             (changed(&old, weigh()), false),
         ] {
             assert_eq!(undoes_removal(&known, &old, host(1)), needs_fence);

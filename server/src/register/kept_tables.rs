@@ -138,24 +138,20 @@ impl KeptTable {
 #[cfg(test)]
 mod tests {
     use ring::register::ChangeId;
-    use schema::MetadataChange;
-    use schema::testing::{after, create_keyspace, create_table, formed};
 
     use super::*;
+    use crate::fixture::{commit_synced, truncate_table, with_table};
     use crate::store::simulated::MemoryDisk;
 
     #[test]
     fn rows_after_a_lost_truncate_are_kept_until_the_next_truncate() {
-        let create = create_keyspace("app", 3);
-        let old = Snapshot::new(after(formed(), &[create, create_table(false)])).unwrap();
-        let truncate = MetadataChange::Truncate { keyspace: "app".into(), name: "t".into() };
-        let truncated = |id| Snapshot::new(truncate.apply(&old.value, ChangeId(id)).unwrap());
+        let old = Snapshot::new(with_table(3)).unwrap();
+        let truncated =
+            |id| Snapshot::new(truncate_table().apply(&old.value, ChangeId(id)).unwrap());
         let lost = truncated(901).unwrap();
         let engine: Arc<dyn Engine> = Arc::new(MemoryDisk::new().open());
         let key = [&TableEpoch { table: 0, epoch: 1 }.range().start()[..], &[7; 9]].concat();
-        let mut batch = Batch::default();
-        batch.put(Family::Rows, key.clone(), "row");
-        engine.commit(&batch, Durability::Synced).unwrap();
+        commit_synced(engine.as_ref(), |batch| batch.put(Family::Rows, key.clone(), "row"));
 
         KeptTables::load(Arc::clone(&engine)).unwrap().follow(&lost, &old).unwrap();
         let record = engine.get(Family::Register, KEPT).unwrap().unwrap();

@@ -563,6 +563,7 @@ fn sync_failed() -> EngineError {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::fixture::commit_synced;
     use crate::store::suite::{Lab, conformance};
 
     struct MemoryLab {
@@ -668,29 +669,15 @@ mod tests {
     fn a_log_cut_short_before_its_synced_end_is_noticed() {
         let disk = MemoryDisk::new();
         let engine = disk.open();
-        let mut batch = Batch::default();
-        batch.put(Family::Rows, &b"k"[..], &b"1"[..]);
-        engine.commit(&batch, Durability::Synced).unwrap();
+        commit_synced(&engine, |batch| batch.put(Family::Rows, "k", "1"));
         let earlier = disk.copy();
-        batch.put(Family::Rows, &b"k"[..], &b"2"[..]);
-        engine.commit(&batch, Durability::Synced).unwrap();
+        commit_synced(&engine, |batch| batch.put(Family::Rows, "k", "2"));
         disk.lose_since(&earlier);
         assert_eq!(engine.get(Family::Rows, b"k"), Err(EngineError::Closed));
         let engine = disk.open();
         assert_eq!(engine.get(Family::Rows, b"k"), Ok(Some(Bytes::from_static(b"1"))));
         assert_eq!(engine.maintenance().recovery(), Recovery::Damaged);
-    }
-
-    #[test]
-    fn copy_of_a_disk_is_independent() {
-        let disk = MemoryDisk::new();
-        let engine = disk.open();
-        let mut batch = Batch::default();
-        batch.put(Family::Rows, &b"k"[..], &b"1"[..]);
-        engine.commit(&batch, Durability::Synced).unwrap();
-        let copy = disk.copy();
-        batch.put(Family::Rows, &b"k"[..], &b"2"[..]);
-        engine.commit(&batch, Durability::Synced).unwrap();
-        assert_eq!(copy.open().get(Family::Rows, b"k"), Ok(Some(Bytes::from_static(b"1"))));
+        let copied = earlier.open().get(Family::Rows, b"k");
+        assert_eq!(copied, Ok(Some("1".into())), "a copy of a disk is independent");
     }
 }

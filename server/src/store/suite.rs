@@ -12,12 +12,13 @@ use bytes::Bytes;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use rand::{Rng, SeedableRng};
-use repair::cells::{DecodeError, Expiry, Row, WriteStamp, merge_encoded, salvage};
+use repair::cells::{DecodeError, Row, merge_encoded, salvage};
 use ring::Token;
 use schema::{KeyRange, Order, PartitionPrefix, TableEpoch};
 
 use super::engine::{Batch, Durability, Engine, EngineError, Family, Recovery, RowSpan};
 use crate::faults::Faults;
+use crate::fixture::{cell_bytes, commit_unsynced, deleted_row};
 
 /// An engine on a disk that the test controls.
 pub(super) trait Lab: Sized {
@@ -59,9 +60,9 @@ pub(super) trait Lab: Sized {
     }
 
     fn merge(&mut self, key: &str, operand: &Bytes) {
-        let mut batch = Batch::default();
-        batch.merge(Family::Rows, key.to_owned(), operand.clone());
-        self.commit(&batch, Durability::Unsynced);
+        commit_unsynced(self.engine(), |it| {
+            it.merge(Family::Rows, key.to_owned(), operand.clone());
+        });
     }
 
     fn get(&self, key: &str) -> Option<Bytes> {
@@ -243,6 +244,14 @@ pub(super) fn sync_covers_what_was_committed_before(mut lab: impl Lab) {
     assert_eq!(lab.rows(Family::Rows).len(), 3);
 }
 
+/// Commits without a sync. Returns the length of the unsynced WAL after each batch.
+fn commit_all(lab: &mut impl Lab, batches: &[Batch; 3]) -> [usize; 3] {
+    batches.each_ref().map(|batch| {
+        lab.commit(batch, Durability::Unsynced);
+        lab.unsynced_bytes()
+    })
+}
+
 /// Truncates a WAL of three batches at various lengths. A prefix of complete batches must survive.
 pub(super) fn torn_batch_is_all_or_nothing(mut lab: impl Lab) {
     let batches = ["1", "2", "3"].map(|number| {
@@ -252,11 +261,7 @@ pub(super) fn torn_batch_is_all_or_nothing(mut lab: impl Lab) {
             (Family::Rows, "x", number),
         ])
     });
-    let mut lengths = Vec::new();
-    for batch in &batches {
-        lab.commit(batch, Durability::Unsynced);
-        lengths.push(lab.unsynced_bytes());
-    }
+    let lengths = commit_all(&mut lab, &batches);
     lab.crash(lengths[2]);
     assert_eq!(lab.rows(Family::Rows).len(), 4, "a log that was not cut");
     let step = 1 + lengths[2] / 9;
@@ -267,9 +272,7 @@ pub(super) fn torn_batch_is_all_or_nothing(mut lab: impl Lab) {
             wipe.delete(Family::Hints, key);
         }
         lab.commit(&wipe, Durability::Synced);
-        for batch in &batches {
-            lab.commit(batch, Durability::Unsynced);
-        }
+        commit_all(&mut lab, &batches);
         lab.crash(cut);
         let whole = lengths.iter().filter(|length| **length <= cut).count();
         let rows = if whole == 0 { 0 } else { whole + 1 };
@@ -367,10 +370,7 @@ pub(super) fn stats_count_syncs_and_bytes(mut lab: impl Lab) {
 
 /// A row with a value in one column.
 fn cell(column: u32, timestamp: i64, value: &str) -> Bytes {
-    let mut row = Row::default();
-    let stamp = WriteStamp { timestamp, operation: 1 };
-    row.set(column, stamp, Expiry::Never, Some(Bytes::copy_from_slice(value.as_bytes())));
-    row.encode().into()
+    cell_bytes(column, timestamp, value.to_owned())
 }
 
 fn joined(operands: &[&Bytes]) -> Bytes {
@@ -401,20 +401,14 @@ pub(super) fn torn_batch_of_merges_is_all_or_nothing(mut lab: impl Lab) {
         batch.merge(Family::Rows, number.to_string(), cell(number, 1, "x"));
         batch
     });
-    let mut lengths = Vec::new();
-    for batch in &batches {
-        lab.commit(batch, Durability::Unsynced);
-        lengths.push(lab.unsynced_bytes());
-    }
+    let lengths = commit_all(&mut lab, &batches);
     for cut in [0, 1, lengths[0] - 1, lengths[0], lengths[1] - 1, lengths[1], lengths[2]] {
         let mut wipe = Batch::default();
         for key in ["1", "2", "3", "shared"] {
             wipe.delete(Family::Rows, key);
         }
         lab.commit(&wipe, Durability::Synced);
-        for batch in &batches {
-            lab.commit(batch, Durability::Unsynced);
-        }
+        commit_all(&mut lab, &batches);
         lab.crash(cut);
         let whole = lengths.iter().filter(|length| **length <= cut).count();
         let cells = [cell(1, 1, "x"), cell(2, 1, "x"), cell(3, 1, "x")];
@@ -430,9 +424,7 @@ pub(super) fn shuffled_merges_with_flushes_between_give_one_value(mut lab: impl 
     let mut operands: Vec<Bytes> = (0..40_u32)
         .map(|number| cell(number % 4, i64::from(number % 7), &number.to_string()))
         .collect();
-    let mut deletion = Row::default();
-    deletion.delete(2);
-    operands.push(deletion.encode().into());
+    operands.push(deleted_row(2).encode().into());
     let expected = Some(joined(&operands.iter().collect::<Vec<_>>()));
     for round in 0..6_u32 {
         let key = round.to_string();

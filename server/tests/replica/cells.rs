@@ -17,11 +17,10 @@ use schema::{
 use starling_server::faults::{Fault, Faults};
 use starling_server::replica::{FetchFailure, IncomingRow, ReplicaPage, WriteFailure};
 use starling_server::store::commit::CommitError;
-use starling_server::store::engine::Family;
 use starling_server::store::simulated::Room;
 
-use super::copies::{insert, reader};
-use super::store::{Refused, Store, key, write};
+use super::copies::reader;
+use super::store::{Refused, Store, insert, key, write};
 
 const TABLE_EPOCH: TableEpoch = TableEpoch { table: 2, epoch: 1 };
 
@@ -57,7 +56,7 @@ fn versioned(number: u64, write: Write) -> ReplicaMutation {
 }
 
 fn stored(store: &Store, key: &RowKey) -> Option<Bytes> {
-    store.engine.get(Family::Rows, key.as_bytes()).expect("the disk reads")
+    store.stored(key.as_bytes())
 }
 
 fn apply(store: &mut Store, rows: Vec<IncomingRow>) -> Result<(), Refused<WriteFailure>> {

@@ -4,25 +4,16 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use repair::version::{
-    Change, Columns, Expiry, SafeRule, Siblings, Stamped, VersionColumn, VersionVector, Write,
-};
+use repair::version::{Change, SafeRule, Siblings, Stamped, VersionVector, Write};
 use schema::{Conflict, KeyRange, Order, ReplicaMutation};
 use starling_server::faults::Faults;
-use starling_server::replica::{FetchFailure, Replica, StandInQuota, WriteFailure};
+use starling_server::replica::{FetchFailure, Replica, ReplicaPage, StandInQuota, WriteFailure};
 use starling_server::store::commit::{CommitError, Job, QueueLimits, queue};
-use starling_server::store::engine::Family;
 use starling_server::store::identity::EpochError;
 use starling_server::store::open_in_memory;
 use starling_server::store::simulated::{MemoryDisk, Room};
 
-use super::store::{Refused, Store, key, write};
-
-pub(crate) fn insert(text: &str) -> Write {
-    let column = VersionColumn { id: 1, value: text.as_bytes(), expiry: Expiry::Never };
-    let columns = Columns::from_iter([column]);
-    write(&VersionVector::default(), Change::Insert { columns, marker: Expiry::Never })
-}
+use super::store::{Refused, Store, insert, key, write};
 
 fn stamped(store: &mut Store, number: u64, write: Write) -> Stamped {
     store.stamp(key(number), write, SafeRule).expect("there is room")
@@ -61,14 +52,7 @@ fn a_stamped_row_is_on_disk_when_it_is_acknowledged() {
     let mut store = Store::new(1);
     let row = stamped(&mut store, 1, insert("x")).row;
     store.disk.crash(0);
-    let mut drawn = 100;
-    let reopened = open_in_memory(&store.disk, &mut || {
-        drawn += 1;
-        drawn
-    })
-    .unwrap();
-    let bytes = reopened.engine.get(Family::Rows, key(1).as_bytes());
-    assert_eq!(Siblings::decode(&bytes.unwrap().unwrap()), Ok(row));
+    assert_eq!(store.restarted().row(&key(1)), Some(row));
 }
 
 #[test]
@@ -159,15 +143,14 @@ fn an_unconfirmed_store_mints_no_dots() {
 
 /// A replica without a running commit loop, which reads do not need.
 pub(crate) fn reader(disk: &MemoryDisk) -> Replica {
-    let mut drawn = 100;
-    let opened = open_in_memory(disk, &mut || {
-        drawn += 1;
-        drawn
-    });
-    let opened = opened.expect("the disk opens");
+    let opened = open_in_memory(disk, &mut || 101).expect("the disk opens");
     let engine = Arc::clone(&opened.engine);
     let (handle, _) = queue(opened, QueueLimits::default(), Faults::NONE).expect("the disk reads");
     Replica::new(engine, handle, StandInQuota::up_to(1 << 20))
+}
+
+fn first_page(replica: &Replica, order: Order, rows_max: u32) -> Result<ReplicaPage, FetchFailure> {
+    replica.reader().fetch_range(Conflict::Siblings, &KeyRange::all(), order, rows_max)
 }
 
 #[test]
@@ -178,10 +161,7 @@ fn pages_respect_the_row_limit_and_report_whether_more_rows_follow() {
     }
     let replica = reader(&store.disk);
     let page = |order, rows_max| {
-        let page = replica
-            .reader()
-            .fetch_range(Conflict::Siblings, &KeyRange::all(), order, rows_max)
-            .unwrap();
+        let page = first_page(&replica, order, rows_max).unwrap();
         let keys = page.rows.into_iter().map(|(key, _)| key).collect::<Vec<_>>();
         (keys, page.has_more)
     };
@@ -201,11 +181,7 @@ fn large_rows_make_short_pages_of_one_row_at_least() {
     for number in 1..=3 {
         stamped(&mut store, number, insert(&large));
     }
-    let replica = reader(&store.disk);
-    let page = replica
-        .reader()
-        .fetch_range(Conflict::Siblings, &KeyRange::all(), Order::Forward, 100)
-        .unwrap();
+    let page = first_page(&reader(&store.disk), Order::Forward, 100).unwrap();
     assert_eq!((page.rows.len(), page.has_more), (2, true));
 }
 
@@ -218,7 +194,5 @@ fn a_page_with_a_damaged_row_is_not_served() {
     let replica = reader(&store.disk);
     assert_eq!(replica.reader().fetch(Conflict::Siblings, &key(1)), Err(FetchFailure));
     assert_eq!(replica.reader().fetch(Conflict::Siblings, &key(3)), Ok(None));
-    let page =
-        replica.reader().fetch_range(Conflict::Siblings, &KeyRange::all(), Order::Forward, 100);
-    assert_eq!(page, Err(FetchFailure));
+    assert_eq!(first_page(&replica, Order::Forward, 100), Err(FetchFailure));
 }

@@ -1,12 +1,12 @@
 //! Runs 64 writers through 20 power cuts. Acknowledged writes must survive, and the test must
 //! detect a commit loop that acknowledges before the fsync.
 
-use repair::version::{Change, Columns, Expiry, SafeRule, VersionVector};
+use repair::version::SafeRule;
 use starling_server::faults::{Fault, Faults};
 use starling_server::replica::Stamp;
 use starling_server::store::commit::{Job, Mutation, Pending};
 
-use super::store::{Store, key, write};
+use super::store::{Store, insert, key};
 
 const WRITERS: u64 = 64;
 const CUTS: u64 = 20;
@@ -28,9 +28,7 @@ fn one_round(store: &mut Store, round: u64, group: usize) -> Vec<u64> {
 }
 
 fn job(store: &Store, row: u64) -> (Job, Pending<<Stamp as Mutation>::Answer>) {
-    let insert = Change::Insert { columns: Columns::default(), marker: Expiry::Never };
-    let write = write(&VersionVector::default(), insert);
-    let changes = vec![schema::ReplicaMutation::Versioned { key: key(row), write }];
+    let changes = vec![schema::ReplicaMutation::Versioned { key: key(row), write: insert("x") }];
     Job::new(store.stamp_mutation(changes, SafeRule))
 }
 

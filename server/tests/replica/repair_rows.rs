@@ -2,17 +2,12 @@
 
 use bytes::Bytes;
 use repair::cells::{self, Expiry, Ranges, WriteStamp, merge_encoded};
-use repair::version::{Change, Columns, SafeRule, Siblings, VersionVector};
+use repair::version::{SafeRule, Siblings, Write};
 use ring::Token;
 use schema::{PartitionPrefix, TableEpoch};
 use starling_server::replica::{IncomingRow, RepairRows, WriteFailure};
-use starling_server::store::engine::Family;
 
-use super::store::{Refused, Store, key, write};
-
-fn insert() -> Change {
-    Change::Insert { columns: Columns::default(), marker: Expiry::Never }
-}
+use super::store::{Refused, Store, insert, key};
 
 fn repaired_count(store: &Store) -> u64 {
     store.counters.repaired_rows.get()
@@ -21,10 +16,10 @@ fn repaired_count(store: &Store) -> u64 {
 #[test]
 fn an_unreadable_siblings_row_is_repaired_with_a_fresh_actor_epoch() {
     let (mut mine, mut theirs) = (Store::new(1), Store::new(2));
-    let lost =
-        mine.stamp(key(1), write(&VersionVector::default(), insert()), SafeRule).unwrap().row;
+    let lost = mine.stamp(key(1), insert("x"), SafeRule).unwrap().row;
     theirs.apply(key(1), lost.clone(), SafeRule).unwrap();
-    let row = theirs.stamp(key(1), write(lost.vector(), insert()), SafeRule).unwrap().row;
+    let overwrite = Write { context: lost.vector().clone(), ..insert("x") };
+    let row = theirs.stamp(key(1), overwrite, SafeRule).unwrap().row;
     let mut bytes = lost.encode();
     bytes[4] ^= 0x10;
     mine.plant(&key(1), Some(bytes.into()));
@@ -47,8 +42,7 @@ fn an_unreadable_siblings_row_is_repaired_with_a_fresh_actor_epoch() {
 #[test]
 fn an_io_error_does_not_trigger_a_repair() {
     let (mut mine, mut theirs) = (Store::new(1), Store::new(2));
-    let row =
-        theirs.stamp(key(1), write(&VersionVector::default(), insert()), SafeRule).unwrap().row;
+    let row = theirs.stamp(key(1), insert("x"), SafeRule).unwrap().row;
     mine.disk.set_reads_fail(true);
     let refused = mine.apply(key(1), row, SafeRule);
     assert_eq!(refused, Err(Refused::Copy(WriteFailure::Damaged)));
@@ -63,19 +57,11 @@ fn cell(column: u32, timestamp: i64) -> cells::Row {
     row
 }
 
-fn repair_rows(store: &mut Store, key: &Bytes, operand: Vec<u8>) {
-    repair_pieces(store, key, [operand]);
-}
-
 fn repair_pieces<const N: usize>(store: &mut Store, key: &Bytes, pieces: [Vec<u8>; N]) {
     let read = |piece: Vec<u8>| IncomingRow::read(key.clone(), piece.into());
     let rows = pieces.map(|piece| read(piece).expect("it was just encoded")).into();
     let repair_rows = RepairRows { apply: store.apply_mutation(rows, SafeRule) };
     store.committer.run(repair_rows).expect("the store is sound").expect("it is there");
-}
-
-fn stored(store: &Store, key: &Bytes) -> Bytes {
-    store.engine.get(Family::Rows, key).expect("the store is sound").expect("it is there")
 }
 
 #[test]
@@ -84,14 +70,14 @@ fn repairing_poisoned_cells_keeps_their_readable_part() {
     let (readable, incoming) = (cell(1, 5), cell(2, 3));
     let poisoned = merge_encoded(Some(&readable.encode()), [&b"\x11 no operand"[..]]);
     store.plant(&key(1), Some(poisoned.into()));
-    repair_rows(&mut store, key(1).as_bytes(), incoming.encode());
+    repair_pieces(&mut store, key(1).as_bytes(), [incoming.encode()]);
     let mut both = readable;
     both.merge(&incoming);
-    assert_eq!(stored(&store, key(1).as_bytes()), both.encode());
+    assert_eq!(store.stored(key(1).as_bytes()).unwrap(), both.encode());
     assert_eq!(repaired_count(&store), 1);
-    repair_rows(&mut store, key(1).as_bytes(), cell(3, 4).encode());
+    repair_pieces(&mut store, key(1).as_bytes(), [cell(3, 4).encode()]);
     both.merge(&cell(3, 4));
-    assert_eq!(stored(&store, key(1).as_bytes()), both.encode());
+    assert_eq!(store.stored(key(1).as_bytes()).unwrap(), both.encode());
     assert_eq!(repaired_count(&store), 1, "healthy cells need no repair");
 }
 
@@ -101,8 +87,8 @@ fn damaged_cells_and_range_tombstones_are_repaired() {
     let mut damaged = cell(1, 5).encode();
     damaged[7] ^= 1;
     store.plant(&key(1), Some(damaged.into()));
-    repair_rows(&mut store, key(1).as_bytes(), cell(2, 3).encode());
-    assert_eq!(stored(&store, key(1).as_bytes()), cell(2, 3).encode());
+    repair_pieces(&mut store, key(1).as_bytes(), [cell(2, 3).encode()]);
+    assert_eq!(store.stored(key(1).as_bytes()).unwrap(), cell(2, 3).encode());
     let table_epoch = TableEpoch { table: 2, epoch: 1 };
     let prefix = PartitionPrefix::new(table_epoch, Token::new(1), b"p");
     let mut ranges = Ranges::default();
@@ -110,8 +96,8 @@ fn damaged_cells_and_range_tombstones_are_repaired() {
     let mut damaged = ranges.encode();
     damaged[3] ^= 1;
     store.plant(&prefix.row(&[]), Some(damaged.into()));
-    repair_rows(&mut store, prefix.as_bytes(), ranges.encode());
-    assert_eq!(stored(&store, prefix.as_bytes()), ranges.encode());
+    repair_pieces(&mut store, prefix.as_bytes(), [ranges.encode()]);
+    assert_eq!(store.stored(prefix.as_bytes()).unwrap(), ranges.encode());
     assert_eq!(repaired_count(&store), 2);
 }
 
@@ -125,6 +111,6 @@ fn all_pieces_of_a_row_are_kept_whether_it_is_new_sound_or_damaged() {
         let mut store = Store::new(1);
         store.plant(&key(1), before.clone().map(Bytes::from));
         repair_pieces(&mut store, key(1).as_bytes(), pieces.clone());
-        assert_eq!(stored(&store, key(1).as_bytes()), whole, "{before:?}");
+        assert_eq!(store.stored(key(1).as_bytes()).unwrap(), whole, "{before:?}");
     }
 }

@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use repair::changes::Cause;
-use repair::version::{self, ActorRule, Siblings, Stamped, VersionVector, Write};
+use repair::version::{
+    self, ActorRule, Columns, Expiry, Siblings, Stamped, VersionColumn, VersionVector, Write,
+};
 use ring::{StoreId, Token};
 use schema::{ReplicaMutation, RowKey, TableEpoch};
 use starling_server::faults::Faults;
@@ -22,6 +24,13 @@ pub(crate) fn key(number: u64) -> RowKey {
 /// A write with this causal context, at time 0.
 pub(crate) fn write(context: &VersionVector, change: version::Change) -> Write {
     Write { context: context.clone(), ..Write::blind(change, 0) }
+}
+
+/// An INSERT without a context, with one column.
+pub(crate) fn insert(text: &str) -> Write {
+    let column = VersionColumn { id: 1, value: text.as_bytes(), expiry: Expiry::Never };
+    let columns = Columns::from_iter([column]);
+    Write::blind(version::Change::Insert { columns, marker: Expiry::Never }, 0)
 }
 
 /// A store whose commit loop the test runs step by step.
@@ -67,9 +76,14 @@ impl Store {
         self.committer.store_identity().store
     }
 
+    /// The committed bytes under a key.
+    pub(crate) fn stored(&self, key: &[u8]) -> Option<Bytes> {
+        self.engine.get(Family::Rows, key).expect("the disk reads")
+    }
+
     /// The committed row.
     pub(crate) fn row(&self, key: &RowKey) -> Option<Siblings> {
-        let stored = self.engine.get(Family::Rows, key.as_bytes()).expect("the disk reads");
+        let stored = self.stored(key.as_bytes());
         stored.map(|bytes| Siblings::decode(&bytes).expect("rows are stored as they were written"))
     }
 

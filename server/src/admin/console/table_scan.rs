@@ -103,9 +103,9 @@ impl SiblingCounts {
 mod tests {
     use ring::Token;
     use schema::TableEpoch;
-    use schema::testing::{after, create_keyspace, create_table, formed};
 
     use super::*;
+    use crate::fixture::with_table;
     use crate::store::engine::{Batch, Durability};
     use crate::store::simulated::MemoryDisk;
 
@@ -113,7 +113,7 @@ mod tests {
     fn a_large_table_is_scanned_in_part_and_a_small_one_in_full() {
         let (engine, mut batch) = (MemoryDisk::new().open(), Batch::default());
         let mut tables = VecDeque::new();
-        let metadata = after(formed(), &[create_keyspace("app", 1), create_table(false)]);
+        let metadata = with_table(1);
         let model = &metadata.schema.keyspaces["app"].tables["t"];
         for (table, rows) in [(1, 2 * WORK_MAX), (2, 3 * TURN_WORK_MAX)] {
             let epoch = TableEpoch { table, epoch: 0 };

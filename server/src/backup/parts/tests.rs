@@ -8,6 +8,7 @@ use types::Consistency;
 use super::super::logged_rows::encode_cut;
 use super::super::manifest::ManifestHeader;
 use super::*;
+use crate::fixture::{deleted_row, with_table};
 use crate::replica::BatchRecord;
 use crate::store::engine::{Batch, Durability, Engine as _};
 use crate::store::identity::Identity;
@@ -22,9 +23,7 @@ fn name(node: &str) -> NodeName {
 
 /// A row of table 0 that was deleted at this time.
 fn row((key, deletion): &(&str, i64)) -> (Bytes, Bytes) {
-    let mut row = Row::default();
-    row.delete(*deletion);
-    ([&[0; 8], key.as_bytes()].concat().into(), row.encode().into())
+    ([&[0; 8], key.as_bytes()].concat().into(), deleted_row(*deletion).encode().into())
 }
 
 /// The store id of every part.
@@ -77,10 +76,7 @@ fn part_with_log(
 }
 
 fn table() -> Table {
-    use schema::testing::{after, create_keyspace, create_table};
-
-    let value = after(founded(1), &[create_keyspace("app", 1), create_table(false)]);
-    value.schema.keyspaces["app"].tables["t"].clone()
+    with_table(1).schema.keyspaces["app"].tables["t"].clone()
 }
 
 fn refusal(folders: &[PathBuf]) -> String {
@@ -95,11 +91,7 @@ fn each_key_is_returned_once_with_all_copies_merged() {
     let parts = BackupParts::open(&[home.path().to_owned()], false).unwrap();
     assert_eq!(parts.taken_us(), 5);
     let page = parts.page(&table(), None, None, true).unwrap();
-    let found = page.rows.iter().map(|(key, row)| {
-        let deletion = Row::decode(row).unwrap().deletion().unwrap();
-        (std::str::from_utf8(key).unwrap(), deletion)
-    });
-    assert_eq!(found.collect::<Vec<_>>(), [("k1", 2), ("k2", 2), ("k3", 3)]);
+    assert_restored(home.path(), false, &[("k1", 2), ("k2", 2), ("k3", 3)]);
     assert_eq!(page.rest, None);
     let rest = parts.page(&table(), Some(b"k2"), None, true).unwrap();
     assert_eq!(rest.rows, page.rows[1..]);

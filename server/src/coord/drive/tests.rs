@@ -10,33 +10,32 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use repair::cells::Ranges;
 use repair::version::{Actor, Columns, Dot, Expiry, SiblingLimits, Siblings, VersionVector, Write};
-use ring::register::{Acceptors, ChangeId, Stores};
+use ring::register::ChangeId;
 use ring::{StoreId, Token};
-use schema::testing::{create_keyspace, host};
+use schema::testing::{host, member};
 use schema::{
-    ClusterMetadata, ColumnKind, Conflict, InitialMetadata, Member, MetadataChange, PartitionWrite,
-    ReplicaMutation, RowChange, RowCopy, RowKey, RowRead, Secret, Secrets, Snapshot,
-    SpeculativeRetry, Table, TableEpoch, TableSpec,
+    ClusterMetadata, Conflict, Member, MetadataChange, PartitionWrite, ReplicaMutation, RowChange,
+    RowCopy, RowKey, RowRead, SpeculativeRetry, Table,
 };
 use tokio::sync::Notify;
-use types::{Consistency, CqlType};
-use uuid::Uuid;
+use types::Consistency;
 
 use super::*;
 use crate::clock::SystemClock;
 use crate::coord::write::drive::forward::{ForwardedRow, forwarded_body, read_forwarded};
 use crate::coord::{
-    AckCount, BACKGROUND_MAX, PageForm, ReadError, WriteError, WriteResult, WrittenRow, page_answer,
+    AckCount, PageForm, ReadError, WriteError, WriteResult, WrittenRow, page_answer,
 };
-use crate::network::TcpNetwork;
+use crate::fixture::{
+    WAIT, bind_listener, cluster_of, coordinator_parts, create_table_with, metadata_of, open_store,
+    peers_of, replica_of,
+};
 use crate::peer::tests::FixedHello;
 use crate::peer::{
-    Handler, Hello, Listener, PeerAnswer, Peers, PoolOptions, RangeRequest, ReceivedRequest,
-    Refusal, RowList,
+    Handler, Hello, PeerAnswer, RangeRequest, ReceivedRequest, Refusal, RowList, encode,
 };
-use crate::replica::{ReplicaPage, StandInQuota};
-use crate::store::commit::{CommitHandle, QueueLimits, queue};
-use crate::store::open_in_memory;
+use crate::replica::ReplicaPage;
+use crate::store::commit::{CommitHandle, QueueLimits};
 use crate::store::simulated::MemoryDisk;
 use crate::trace::Trace;
 
@@ -48,8 +47,6 @@ mod ranges;
 mod repairs;
 mod rows;
 mod sick_disks;
-
-const WAIT: Duration = Duration::from_secs(20);
 
 /// A mock replica. It accepts forwarded writes, or refuses them as not ready.
 #[derive(Default)]
@@ -86,33 +83,32 @@ struct Peer {
 
 impl Handler for Peer {
     async fn handle(&self, _: Arc<Hello>, received: ReceivedRequest) -> Option<(PeerAnswer, Body)> {
+        if let PeerRequest::ReadNewer { .. }
+        | PeerRequest::ReadRow { .. }
+        | PeerRequest::ReadRange(_) = received.request
+        {
+            self.reads.fetch_add(1, Ordering::Relaxed);
+            if let Some(refusal) = self.refusal.get() {
+                return Some((PeerAnswer::Refused(refusal.clone()), Body::new()));
+            }
+        }
         match received.request {
             PeerRequest::Write { .. } => {}
             PeerRequest::ReadNewer { .. } => return Some(self.newer_rows(&received.body)),
             PeerRequest::ReadRow { digest, .. } => {
-                self.reads.fetch_add(1, Ordering::Relaxed);
-                if let Some(refusal) = self.refusal.get() {
-                    return Some((PeerAnswer::Refused(refusal.clone()), Body::new()));
-                }
                 if digest {
                     return Some((PeerAnswer::Digest(self.digest()), Body::new()));
                 }
                 return Some((PeerAnswer::Row, self.row.get().cloned().into_iter().collect()));
             }
             PeerRequest::ReadRange(RangeRequest { start_len, rows_max, digest, .. }) => {
-                self.reads.fetch_add(1, Ordering::Relaxed);
-                if let Some(refusal) = self.refusal.get() {
-                    return Some((PeerAnswer::Refused(refusal.clone()), Body::new()));
-                }
                 let page = self.page(&received, start_len, rows_max as usize);
                 self.pages.fetch_add(usize::from(!digest), Ordering::Relaxed);
                 return Some(page_answer(&(&page).into(), digest, PageForm::Stored));
             }
             PeerRequest::Metadata | PeerRequest::MetadataDelta { .. } => {
-                return Some((
-                    PeerAnswer::Metadata,
-                    self.metadata.get().cloned().into_iter().collect(),
-                ));
+                let body = self.metadata.get().cloned().into_iter().collect();
+                return Some((PeerAnswer::Metadata, body));
             }
             _ => {
                 self.applied.lock().extend(RowList::read(received.body));
@@ -126,8 +122,7 @@ impl Handler for Peer {
         }
         self.writes.fetch_add(1, Ordering::Relaxed);
         if let Some(error) = self.write_error.get() {
-            let outcome = postcard::to_stdvec(&Err::<(), _>(error)).unwrap();
-            return Some((PeerAnswer::Written, Body::from_iter([outcome.into()])));
+            return Some((PeerAnswer::Written, Body::from_iter([encode(&Err::<(), _>(error))])));
         }
         if !self.is_ready {
             return Some((PeerAnswer::Refused(Refusal::NotReady), Body::new()));
@@ -135,10 +130,8 @@ impl Handler for Peer {
         let row = Siblings::default().encode().into();
         let outcome =
             ForwardedRow { row, replaced: 7, has_equal_sibling: false, is_crowded: false };
-        let outcome =
-            postcard::to_stdvec(&Ok::<_, WriteError>((vec![outcome], AckCount::default())))
-                .unwrap();
-        Some((PeerAnswer::Written, Body::from_iter([outcome.into()])))
+        let outcome = Ok::<_, WriteError>((vec![outcome], AckCount::default()));
+        Some((PeerAnswer::Written, Body::from_iter([encode(&outcome)])))
     }
 
     fn epoch(&self) -> u64 {
@@ -175,65 +168,27 @@ impl Peer {
 #[expect(clippy::disallowed_methods, reason = "the test's mock peer")]
 async fn serve(number: u128, is_ready: bool) -> (Arc<Peer>, SocketAddr) {
     let peer = Arc::new(Peer { is_ready, ..Peer::default() });
-    let listener =
-        Listener::bind(&TcpNetwork::default(), ([127, 0, 0, 1], 0).into(), 1 << 20).await.unwrap();
-    let address = listener.address().unwrap();
-    tokio::spawn(listener.serve(
-        Arc::new(FixedHello(host(number), StoreId(1), address)),
-        Arc::clone(&peer),
-        Arc::default(),
-    ));
+    let (listener, address) = bind_listener(1 << 20).await;
+    let hello = Arc::new(FixedHello(host(number), StoreId(1), address));
+    tokio::spawn(listener.serve(hello, Arc::clone(&peer), Arc::default()));
     (peer, address)
 }
 
 /// Metadata with replication factor 3, and the tables `t` (siblings), `cells` (LWW) and `merged`.
-fn metadata(members: &[(HostId, SocketAddr)]) -> ClusterMetadata {
-    let member = |&(host, internode): &(HostId, SocketAddr)| Member {
-        host,
-        store: StoreId(host.0.as_u128()),
-        internode,
-        cql: internode,
-        datacenter: "dc".to_owned(),
-        rack: "rack".to_owned(),
+fn metadata(members: &[(HostId, SocketAddr); 3]) -> ClusterMetadata {
+    let members = members.map(|(host, internode)| {
+        let store = StoreId(host.0.as_u128());
+        Member { host, store, internode, cql: internode, ..member(1) }
+    });
+    let table = |(name, conflict): (&str, Conflict)| {
+        create_table_with(|spec| {
+            spec.name = name.to_owned();
+            spec.conflict = Some(conflict);
+            spec.sloppy_quorum = Some(false);
+        })
     };
-    let secrets = Secrets { current: Secret { id: 1, key: [7; 32] }, previous: None };
-    let founding = InitialMetadata {
-        is_secured: false,
-        cluster_id: Uuid::from_u128(99),
-        name: "flock".to_owned(),
-        partitions: 8,
-        claim_spread: 3,
-        nodes_min: 1,
-        member: member(&members[0]),
-        secrets,
-    };
-    let spec = |name: &str, conflict| TableSpec {
-        keyspace: "app".to_owned(),
-        name: name.to_owned(),
-        conflict: Some(conflict),
-        sloppy_quorum: Some(false),
-        speculative_retry: SpeculativeRetry::DEFAULT,
-        columns: vec![("k".to_owned(), ColumnKind::Partition(0), CqlType::Int)],
-        comment: String::new(),
-        default_ttl: 0,
-        options: [].into(),
-    };
-    let joins = members[1..].iter().map(|joining| MetadataChange::Join(member(joining)));
-    let (default_conflict, if_not_exists) = (Conflict::Siblings, false);
-    let table = |name, conflict| MetadataChange::CreateTable {
-        spec: spec(name, conflict),
-        default_conflict,
-        if_not_exists,
-    };
-    let defined = [
-        create_keyspace("app", 3),
-        table("t", Conflict::Siblings),
-        table("cells", Conflict::Lww),
-        table("merged", Conflict::Merge),
-    ];
-    let value = founding.value(Acceptors::formed(Stores::new([StoreId(1)]).unwrap()));
-    let changes = joins.chain(defined);
-    changes.fold(value, |value, change| change.apply(&value, ChangeId(value.epoch.into())).unwrap())
+    let tables = [("t", Conflict::Siblings), ("cells", Conflict::Lww), ("merged", Conflict::Merge)];
+    metadata_of(&members, &tables.map(table))
 }
 
 /// A replica that has just restarted, and its two peers.
@@ -256,18 +211,20 @@ impl Restarted {
         restarted
     }
 
+    /// A replica that may mint dots, and two peers that are ready.
+    async fn confirmed(seed: u64) -> Self {
+        let confirmed = Self::with_peers([true, true], seed).await;
+        confirmed.commits.confirm().await.unwrap();
+        confirmed
+    }
+
     #[expect(clippy::disallowed_methods, reason = "the commit loop of the test")]
     async fn on_a_hanging_disk(are_ready: [bool; 2], seed: u64) -> Self {
         let disk = MemoryDisk::new();
-        drop(open_in_memory(&disk, &mut || 1).unwrap());
-        let opened = open_in_memory(&disk, &mut || 1).unwrap();
-        let engine = Arc::clone(&opened.engine);
-        let (commits, commit_loop) = queue(
-            opened,
-            QueueLimits { queue_max: 1 << 15, ..QueueLimits::default() },
-            Faults::NONE,
-        )
-        .unwrap();
+        drop(open_store(&disk, 1));
+        let limits = QueueLimits { queue_max: 1 << 15, ..QueueLimits::default() };
+        let (replica, commit_loop) = replica_of(open_store(&disk, 1), limits);
+        let commits = replica.commits().clone();
         let may_commit = Arc::new(Notify::new());
         let (hanging, commit_ms) = (Arc::clone(&may_commit), Arc::new(AtomicU64::new(0)));
         let pace = Arc::clone(&commit_ms);
@@ -279,54 +236,24 @@ impl Restarted {
         let (one, one_at) = serve(2, are_ready[0]).await;
         let (other, other_at) = serve(3, are_ready[1]).await;
         let members = [(me, one_at), (host(2), one_at), (host(3), other_at)];
-        let cluster = Arc::new(Cluster::new(me));
-        cluster.install(Snapshot::new(metadata(&members)).unwrap());
+        let cluster = cluster_of(me, metadata(&members));
         cluster.set_alive(BTreeSet::from(members.map(|(host, _)| host)));
         let table = |name| Arc::clone(cluster.snapshot().unwrap().table("app", name).unwrap());
         let (table, cells) = (table("t"), table("cells"));
-        let clock: Arc<dyn Clock> = Arc::new(SystemClock);
-        let options = PoolOptions {
-            connect_timeout: WAIT,
-            frame_bytes_max: 4 << 20,
-            queue_max: 1_000,
-            check_interval: Duration::from_millis(500),
-            clock: Arc::clone(&clock),
-            network: Arc::new(TcpNetwork::default()),
-        };
-        let pool = Arc::new(Pool::new(Arc::new(FixedHello(me, StoreId(1), one_at)), options));
-        let peers = Peers { cluster: cluster.clone(), pool: pool.clone(), clock: clock.clone() };
-        let metadata_cache = MetadataCache::new(peers, commits.clone(), Random::seeded(seed));
-        let coordinator = Coordinator::new(CoordinatorParts {
-            cluster,
-            pool,
-            replica: Arc::new(Replica::new(engine, commits.clone(), StandInQuota::up_to(1 << 20))),
-            metadata_cache: Arc::new(metadata_cache),
-            clock,
-            random: Random::seeded(seed),
-            timeouts: Timeouts { read: WAIT, write: WAIT },
-            hint_window: WAIT,
-            counters: Arc::default(),
-            background: Arc::new(Semaphore::new(BACKGROUND_MAX)),
-            latencies: Arc::default(),
-            plans: ReplicaPlanCache::default(),
-            heavy: None,
-            faults: Faults::NONE,
-        });
+        let peers = peers_of(&cluster, StoreId(1), one_at);
+        let coordinator = Coordinator::new(coordinator_parts(peers, replica, seed));
         Self { coordinator, commits, peers: [one, other], table, cells, may_commit, commit_ms }
     }
 
     fn key(&self, row: &[u8]) -> RowKey {
-        let table_epoch = TableEpoch { table: self.table.id.0, epoch: self.table.epoch };
-        RowKey::new(table_epoch, Token::new(0), b"k", row)
+        RowKey::new(self.table.table_epoch(), Token::new(0), b"k", row)
     }
 
     /// An INSERT of one row into the test's CQL partition.
     fn insert(&self, row: &[u8]) -> RowChange {
         let change =
             repair::version::Change::Insert { columns: Columns::default(), marker: Expiry::Never };
-        let (context, limits) = (VersionVector::default(), SiblingLimits::default());
-        let write = Write { context, spared: Vec::new(), change, now: 0, write_time: 0, limits };
-        RowChange::versioned(Arc::clone(&self.table), self.key(row), write, false)
+        RowChange::versioned(Arc::clone(&self.table), self.key(row), Write::blind(change, 0), false)
     }
 
     fn write(&self) -> PartitionWrite {
@@ -344,15 +271,12 @@ impl Restarted {
     }
 
     /// Executes a write that the first peer has forwarded.
-    async fn receive(&self, wait: Duration) -> Result<(), Refusal> {
+    async fn receive(&self, wait: Duration) -> Result<Bytes, Refusal> {
         let rows = RowList::read(forwarded_body(&self.write())).unwrap();
         let placed = |(key, body)| (Arc::clone(&self.table), RowKey::read(key).unwrap(), body);
         let changes = rows.into_iter().map(placed).collect();
         let limits = SiblingLimits::default();
-        self.coordinator
-            .write_forwarded(host(2), changes, Consistency::One, wait, limits)
-            .await
-            .map(drop)
+        self.coordinator.write_forwarded(host(2), changes, Consistency::One, wait, limits).await
     }
 
     /// How many writes were forwarded to each peer.
@@ -424,8 +348,7 @@ async fn a_forwarded_write_is_refused_instead_of_forwarded_again() {
 
 #[tokio::test]
 async fn a_confirmed_replica_stamps_its_own_writes() {
-    let restarted = Restarted::with_peers([true, true], 1).await;
-    restarted.commits.confirm().await.unwrap();
+    let restarted = Restarted::confirmed(1).await;
     assert_eq!(restarted.replaced().await, Ok(0));
     assert_eq!(restarted.forwarded(), [0, 0]);
 }

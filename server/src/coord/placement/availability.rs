@@ -145,24 +145,17 @@ pub(super) fn allows_stand_ins(level: Consistency, is_sloppy: bool) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use ring::Strategy;
-    use schema::testing::{after, founded, keyspace, member};
-    use schema::{Conflict, MetadataChange};
+    use schema::Conflict;
+    use schema::testing::member;
 
     use super::*;
+    use crate::fixture::{create_table_with, metadata_of};
 
     /// A cluster with replication factor 3 and one table, with or without a sloppy quorum.
     fn cluster(nodes: u8, is_sloppy: bool) -> Snapshot {
-        let joins = (2..=nodes).map(|number| MetadataChange::Join(member(number)));
-        let strategy = Strategy::Simple { replication_factor: 3 };
-        let mut keyspace = keyspace("app", strategy);
-        keyspace.sloppy_quorum = Some(is_sloppy);
-        let schema = [
-            MetadataChange::CreateKeyspace { keyspace, if_not_exists: false },
-            schema::testing::create_table(false),
-        ];
-        let changes: Vec<_> = joins.chain(schema).collect();
-        Snapshot::new(after(founded(1), &changes)).unwrap()
+        let members: Vec<_> = (1..=nodes).map(member).collect();
+        let table = create_table_with(|spec| spec.sloppy_quorum = Some(is_sloppy));
+        Snapshot::new(metadata_of(&members, &[table])).unwrap()
     }
 
     fn failing(snapshot: &Snapshot, down: &[u8]) -> Vec<(Consistency, Extent)> {

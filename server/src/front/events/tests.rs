@@ -4,14 +4,13 @@ use std::net::SocketAddr;
 
 use proptest::prelude::*;
 use ring::register::ChangeId;
-use schema::testing::{create_keyspace, founded, member};
-use schema::{
-    ClusterMetadata, ColumnKind, Conflict, Member, MetadataChange, SpeculativeRetry, TableSpec,
-};
+use schema::testing::{after, create_keyspace, founded, member};
+use schema::{ClusterMetadata, ColumnKind, Member, MetadataChange};
 use types::CqlType;
 use wire::{Schema, SchemaChange, StatusChange, TopologyChange};
 
 use super::*;
+use crate::fixture::{cluster_of, create_table_with};
 
 const ALL: [EventKind; 3] =
     [EventKind::TopologyChange, EventKind::StatusChange, EventKind::SchemaChange];
@@ -24,19 +23,8 @@ fn cql(number: u8) -> SocketAddr {
     ([127, 0, 0, number], 9042).into()
 }
 
-fn create_table(keyspace: &str, name: &str, comment: &str) -> MetadataChange {
-    let spec = TableSpec {
-        keyspace: keyspace.to_owned(),
-        name: name.to_owned(),
-        conflict: None,
-        sloppy_quorum: None,
-        speculative_retry: SpeculativeRetry::DEFAULT,
-        columns: vec![("k".to_owned(), ColumnKind::Partition(0), CqlType::Int)],
-        comment: comment.to_owned(),
-        default_ttl: 0,
-        options: std::collections::BTreeMap::new(),
-    };
-    MetadataChange::CreateTable { spec, default_conflict: Conflict::Siblings, if_not_exists: false }
+fn create_table(keyspace: &str, name: &str) -> MetadataChange {
+    create_table_with(|spec| (spec.keyspace, spec.name) = (keyspace.to_owned(), name.to_owned()))
 }
 
 fn drop_table(keyspace: &str, name: &str) -> MetadataChange {
@@ -61,9 +49,8 @@ struct World {
 impl World {
     /// The client subscribes to all events, and knows only node 1.
     fn new() -> Self {
-        let cluster = Arc::new(Cluster::new(host(1)));
         let value = founded(1);
-        cluster.install(Snapshot::new(value.clone()).unwrap());
+        let cluster = cluster_of(host(1), value.clone());
         let mut client = Subscription::new(&cluster).unwrap();
         client.add(&ALL.into());
         Self { cluster, value, client }
@@ -71,10 +58,7 @@ impl World {
 
     /// Installs the metadata after all `changes`, skipping the epochs in between.
     fn skip_to(&mut self, changes: &[MetadataChange]) -> &mut Self {
-        for change in changes {
-            let id = ChangeId(u128::from(self.value.epoch));
-            self.value = change.apply(&self.value, id).unwrap();
-        }
+        self.value = after(self.value.clone(), changes);
         assert!(self.cluster.install(Snapshot::new(self.value.clone()).unwrap()));
         self
     }
@@ -132,9 +116,9 @@ fn the_changes_of_skipped_epochs_are_all_reported() {
     let mut world = World::new();
     world.skip_to(&[
         create_keyspace("a", 1),
-        create_table("a", "t", ""),
+        create_table("a", "t"),
         create_keyspace("b", 1),
-        create_table("b", "u", ""),
+        create_table("b", "u"),
     ]);
     let expected = [keyspace("a"), table("a", "t"), keyspace("b"), table("b", "u")].map(created);
     assert_eq!(world.take_events(), expected);
@@ -142,47 +126,33 @@ fn the_changes_of_skipped_epochs_are_all_reported() {
 }
 
 #[test]
-fn a_keyspace_is_dropped_after_its_tables() {
-    let mut world = World::new();
-    world.skip_to(&[create_keyspace("a", 1), create_table("a", "t", "")]);
-    world.take_events();
-    world.skip_to(&[drop_keyspace("a")]);
-    assert_eq!(world.take_events(), [table("a", "t"), keyspace("a")].map(dropped));
-}
-
-#[test]
-fn a_recreated_table_is_reported_as_dropped_and_created() {
-    let mut world = World::new();
-    world.skip_to(&[create_keyspace("a", 1), create_table("a", "t", "")]);
-    world.take_events();
-    world.skip_to(&[drop_table("a", "t"), create_table("a", "t", "")]);
-    assert_eq!(world.take_events(), [dropped(table("a", "t")), created(table("a", "t"))]);
-}
-
-#[test]
-fn changes_that_cancel_out_produce_no_events() {
-    let mut world = World::new();
-    world.skip_to(&[create_keyspace("a", 1), drop_keyspace("a")]);
-    assert_eq!(world.take_events(), []);
+fn the_net_effect_of_changes_is_reported_and_tables_are_dropped_first() {
+    let recreate = vec![drop_table("a", "t"), create_table("a", "t")];
+    for (changes, events) in [
+        (vec![drop_keyspace("a")], vec![dropped(table("a", "t")), dropped(keyspace("a"))]),
+        (recreate, vec![dropped(table("a", "t")), created(table("a", "t"))]),
+        (vec![create_keyspace("b", 1), drop_keyspace("b")], vec![]),
+    ] {
+        let mut world = World::new();
+        world.skip_to(&[create_keyspace("a", 1), create_table("a", "t")]).take_events();
+        assert_eq!(world.skip_to(&changes).take_events(), events);
+    }
 }
 
 #[test]
 fn changed_options_are_updates_and_truncate_is_not() {
     let mut world = World::new();
-    world.skip_to(&[create_keyspace("a", 1), create_table("a", "t", "")]);
+    world.skip_to(&[create_keyspace("a", 1), create_table("a", "t")]);
     world.take_events();
-    let space = |value: &mut ClusterMetadata| value.schema_mut().keyspaces.remove("a").unwrap();
     world.see(|value| {
-        let mut changed = space(value);
+        let changed = value.schema_mut().keyspaces.get_mut("a").unwrap();
         changed.tables.get_mut("t").unwrap().epoch += 1;
-        value.schema_mut().keyspaces.insert("a".to_owned(), changed);
     });
     assert_eq!(world.take_events(), []);
     world.see(|value| {
-        let mut changed = space(value);
+        let changed = value.schema_mut().keyspaces.get_mut("a").unwrap();
         changed.durable_writes = false;
         changed.tables.get_mut("t").unwrap().comment = "altered".to_owned();
-        value.schema_mut().keyspaces.insert("a".to_owned(), changed);
     });
     assert_eq!(world.take_events(), [keyspace("a"), table("a", "t")].map(updated));
 }
@@ -297,7 +267,7 @@ fn change() -> impl Strategy<Value = MetadataChange> {
     prop_oneof![
         names().prop_map(|name| create_keyspace(name, 1)),
         names().prop_map(drop_keyspace),
-        (names(), names()).prop_map(|(keyspace, table)| create_table(keyspace, table, "")),
+        (names(), names()).prop_map(|(keyspace, table)| create_table(keyspace, table)),
         (names(), names()).prop_map(|(keyspace, table)| drop_table(keyspace, table)),
     ]
 }

@@ -10,7 +10,6 @@ use ring::{HostId, StoreId};
 use schema::testing::{create_keyspace, founded};
 use schema::{ClusterMetadata, Snapshot};
 use tokio::io::{DuplexStream, ReadHalf, WriteHalf, duplex, split};
-use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 use uuid::Uuid;
@@ -20,19 +19,15 @@ use crate::auth::{Audit, Logins};
 use crate::clock::{Clock, HybridClock, Random, SystemClock};
 use crate::cluster::{Cluster, Phase};
 use crate::config::Config;
-use crate::coord::{BACKGROUND_MAX, Coordinator, CoordinatorParts, ReplicaPlanCache, Timeouts};
-use crate::faults::Faults;
+use crate::coord::{Coordinator, CoordinatorParts, Timeouts};
+use crate::fixture::{coordinator_parts, open_store, peers_of, replica_of};
 use crate::front::events::tests::drop_keyspace;
 use crate::front::{Coverage, FrontParts, NodeViews, ViewFailure};
-use crate::network::{SocketInput, TcpNetwork};
-use crate::peer::tests::FixedHello;
-use crate::peer::{Peers, Pool, PoolOptions};
-use crate::register::{MetadataCache, Proposals};
-use crate::replica::{Replica, StandInQuota};
+use crate::network::SocketInput;
+use crate::register::Proposals;
 use crate::reports::Reports;
 use crate::serial::{Serial, SerialLimits};
-use crate::store::commit::{QueueLimits, queue};
-use crate::store::open_in_memory;
+use crate::store::commit::QueueLimits;
 use crate::store::simulated::MemoryDisk;
 use crate::trace::{TraceLimits, Traces};
 
@@ -88,50 +83,17 @@ impl NodeViews for NoViews {
 
 /// The CQL server of a node that has no metadata yet.
 fn front() -> Arc<Front> {
-    let opened = open_in_memory(&MemoryDisk::new(), &mut || 1).unwrap();
-    let engine = Arc::clone(&opened.engine);
-    let (handle, _) = queue(opened, QueueLimits::default(), Faults::NONE).unwrap();
-    let commits = handle;
+    let (replica, _) = replica_of(open_store(&MemoryDisk::new(), 1), QueueLimits::default());
     let me = HostId(Uuid::from_u128(1));
     let (cluster, config) = (Arc::new(Cluster::new(me)), Config::default());
     let clock: Arc<dyn Clock> = Arc::new(SystemClock);
-    let options = PoolOptions {
-        connect_timeout: config.timeouts.connect,
-        frame_bytes_max: 1 << 20,
-        queue_max: 10,
-        check_interval: Duration::from_millis(500),
-        clock: Arc::clone(&clock),
-        network: Arc::new(TcpNetwork::default()),
-    };
-    let pool = Arc::new(Pool::new(Arc::new(FixedHello(me, StoreId(1), ADDRESS)), options));
-    let random = Random::seeded(1);
-    let peers = Peers { cluster: cluster.clone(), pool: pool.clone(), clock: clock.clone() };
-    let metadata_cache = MetadataCache::new(peers.clone(), commits.clone(), random.clone());
-    let metadata_cache = Arc::new(metadata_cache);
-    let (proposals, _) = Proposals::new(
-        peers.clone(),
-        Arc::clone(&metadata_cache),
-        commits.clone(),
-        random.clone(),
-        SeedList::new(vec![ADDRESS.to_string()]).unwrap(),
-    );
+    let peers = peers_of(&cluster, StoreId(1), ADDRESS);
+    let timeouts = Timeouts { read: config.timeouts.read, write: config.timeouts.write };
+    let parts = CoordinatorParts { timeouts, ..coordinator_parts(peers.clone(), replica, 1) };
+    let (cache, commits) = (Arc::clone(&parts.metadata_cache), parts.replica.commits().clone());
+    let seeds = SeedList::new(vec![ADDRESS.to_string()]).unwrap();
+    let (proposals, _) = Proposals::new(peers.clone(), cache, commits, Random::seeded(1), seeds);
     let reports = Arc::new(Reports::new(peers));
-    let coordinator = Coordinator::new(CoordinatorParts {
-        cluster: Arc::clone(&cluster),
-        pool,
-        replica: Arc::new(Replica::new(engine, commits, StandInQuota::up_to(1 << 20))),
-        metadata_cache,
-        clock: Arc::clone(&clock),
-        random,
-        timeouts: Timeouts { read: config.timeouts.read, write: config.timeouts.write },
-        hint_window: config.hints.window,
-        counters: Arc::default(),
-        background: Arc::new(Semaphore::new(BACKGROUND_MAX)),
-        latencies: Arc::default(),
-        plans: ReplicaPlanCache::default(),
-        heavy: None,
-        faults: config.faults(),
-    });
     let local = LocalNode {
         host: me,
         cql: ADDRESS,
@@ -145,7 +107,7 @@ fn front() -> Arc<Front> {
     let audit = Arc::new(Audit::new(Arc::clone(&clock)));
     let (random, cost) = (Random::seeded(1), security::password::Cost::Negligible);
     let logins = Logins::new(cluster.clone(), None, audit.clone(), clock.clone(), random, cost);
-    let coordinator = Arc::new(coordinator);
+    let coordinator = Arc::new(Coordinator::new(parts));
     let write_clock = Arc::new(HybridClock::new(Arc::clone(&clock), 0, i64::MAX));
     let serial = Serial::new(coordinator.clone(), write_clock.clone(), SerialLimits::of(&config));
     Arc::new(Front::new(FrontParts {

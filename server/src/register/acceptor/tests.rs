@@ -6,8 +6,9 @@ use schema::testing::{founded, golden};
 
 use super::*;
 use crate::faults::Faults;
+use crate::fixture::{commit_synced, mutation};
 use crate::store::commit::Committer;
-use crate::store::engine::{Batch, Durability, Engine};
+use crate::store::engine::Engine;
 use crate::store::open_in_memory;
 use crate::store::simulated::MemoryDisk;
 
@@ -38,12 +39,18 @@ fn accept(counter: u64) -> RegisterRequest<ClusterMetadata> {
     RegisterRequest::Accept(Accept { ballot: ballot(counter), value: founded(1) })
 }
 
-fn vote(
-    committer: &mut Committer,
-    request: &RegisterRequest<ClusterMetadata>,
-) -> Verdict<EncodedMetadata> {
+type Request = RegisterRequest<ClusterMetadata>;
+
+fn try_vote(
+    store: &mut Committer,
+    request: &Request,
+) -> Result<Verdict<EncodedMetadata>, VoteError> {
     let request = postcard::to_stdvec(request).unwrap().into();
-    committer.run(Vote { request, seeds: seeds(), voter: None }).unwrap().unwrap().verdict
+    store.run(Vote { request, seeds: seeds(), voter: None }).unwrap().map(|it| it.verdict)
+}
+
+fn vote(store: &mut Committer, request: &Request) -> Verdict<EncodedMetadata> {
+    try_vote(store, request).unwrap()
 }
 
 #[test]
@@ -65,10 +72,8 @@ fn promises_and_accepted_values_survive_a_power_cut() {
 #[test]
 fn a_store_that_cannot_read_its_promises_does_not_vote() {
     let mut store = committer(&MemoryDisk::new());
-    store.run(Plant(vec![FORMAT, 255])).unwrap();
-    let request = postcard::to_stdvec(&prepare(3)).unwrap().into();
-    let outcome = store.run(Vote { request, seeds: seeds(), voter: None }).unwrap();
-    assert_eq!(outcome, Err(VoteError::Unreadable));
+    store.run(mutation(|txn| txn.put(Family::Register, ACCEPTOR, vec![FORMAT, 255]))).unwrap();
+    assert_eq!(try_vote(&mut store, &prepare(3)), Err(VoteError::Unreadable));
 }
 
 #[test]
@@ -105,39 +110,19 @@ fn format_1_is_still_readable() {
     assert_eq!(ClusterMetadata::decode(accepted.value.bytes()), ClusterMetadata::decode(&value));
 }
 
-/// Overwrites the acceptor's state with raw bytes.
-struct Plant(Vec<u8>);
-
-impl Mutation for Plant {
-    type Answer = ();
-
-    fn size(&self) -> usize {
-        self.0.len()
-    }
-
-    fn run(self, txn: &mut WriteTxn<'_>) {
-        txn.put(Family::Register, ACCEPTOR, self.0);
-    }
-}
-
 #[test]
 fn a_possibly_rolled_back_store_makes_no_promise_until_confirmed() {
     let disk = MemoryDisk::new();
     let mut store = committer(&disk);
     vote(&mut store, &prepare(3));
     assert_eq!(vote(&mut store, &accept(3)), Verdict::Accepted);
-    let mut batch = Batch::default();
-    batch.put(Family::Register, CHOSEN, founded(1).encode());
     disk.crash(0);
-    disk.open().commit(&batch, Durability::Synced).unwrap();
+    commit_synced(&disk.open(), |batch| batch.put(Family::Register, CHOSEN, founded(1).encode()));
     let mut store = committer(&disk);
     let stores = Stores::new(STORES).unwrap();
     let change = Call::Change { known: None, stores: stores.clone() };
     let change = RegisterRequest::Prepare(Prepare { ballot: ballot(4), call: change });
-    let mut refusal = |request: &RegisterRequest<ClusterMetadata>| {
-        let request = postcard::to_stdvec(request).unwrap().into();
-        store.run(Vote { request, seeds: seeds(), voter: None }).unwrap().err()
-    };
+    let mut refusal = |request: &_| try_vote(&mut store, request).err();
     assert_eq!(refusal(&change), Some(VoteError::Unconfirmed));
     assert_eq!(refusal(&accept(4)), Some(VoteError::Unconfirmed));
     assert_eq!(refusal(&accept(3)), None, "the store still has that promise");
@@ -145,6 +130,5 @@ fn a_possibly_rolled_back_store_makes_no_promise_until_confirmed() {
     let reform = RegisterRequest::Prepare(Prepare { ballot: ballot(5), call: reform });
     assert_eq!(refusal(&reform), None, "a reform does not rely on earlier promises");
     store.confirm();
-    let request = postcard::to_stdvec(&change).unwrap().into();
-    assert!(store.run(Vote { request, seeds: seeds(), voter: None }).unwrap().is_ok());
+    assert!(try_vote(&mut store, &change).is_ok());
 }

@@ -3,12 +3,11 @@
 use std::time::Duration;
 
 use schema::testing::host;
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
 use super::*;
-use crate::faults::Faults;
-use crate::store::commit::{QueueLimits, queue};
-use crate::store::open_in_memory;
+use crate::clock::{Clock as _, SystemClock};
+use crate::fixture::{open_store, running_replica};
 use crate::store::simulated::MemoryDisk;
 
 fn id(number: i64) -> BatchId {
@@ -21,13 +20,9 @@ fn batch(holders: &[u128]) -> Bytes {
     LoggedBatch { holders, writes: Vec::new() }.encode().into()
 }
 
-#[expect(clippy::disallowed_methods, reason = "the commit loop of the test")]
 fn log(disk: &MemoryDisk) -> BatchLog {
-    let opened = open_in_memory(disk, &mut || 1).unwrap();
-    let engine = Arc::clone(&opened.engine);
-    let (handle, commit_loop) = queue(opened, QueueLimits::default(), Faults::NONE).unwrap();
-    tokio::spawn(commit_loop.run());
-    BatchLog::load(engine, handle, host(1))
+    let replica = running_replica(open_store(disk, 1));
+    BatchLog::load(Arc::clone(replica.engine()), replica.commits().clone(), host(1))
 }
 
 /// Runs 40 rounds and returns the batches that are due in each.
@@ -55,6 +50,8 @@ async fn a_pending_batch_becomes_late_and_blocks_purging() {
     assert_eq!((log.waiting(), log.has_late()), (BatchesWaiting { all: 1, late: 0 }, false));
     log.next_round();
     assert_eq!((log.waiting(), log.has_late()), (BatchesWaiting { all: 1, late: 1 }, true));
+    log.keep(host(1), id(1), batch(&[1])).await.unwrap();
+    assert_eq!(log.waiting(), BatchesWaiting { all: 1, late: 1 }, "stored again, it stays late");
     log.forget(id(1), false).await.unwrap();
     assert!(log.is_empty() && !log.has_late());
     assert_eq!(log.read(id(1)), Ok(None));
@@ -95,11 +92,6 @@ fn ids_in(cut: &CutRecords) -> Vec<BatchId> {
     cut.records.iter().map(|(key, value)| BatchRecord::decode(key, value).unwrap().id).collect()
 }
 
-#[expect(clippy::disallowed_methods, reason = "the test's clock is paused")]
-fn now() -> Instant {
-    Instant::now()
-}
-
 #[tokio::test(start_paused = true)]
 async fn a_cut_has_the_pending_and_the_retained_batches_and_no_withdrawn_one() {
     let log = log(&MemoryDisk::new());
@@ -116,7 +108,7 @@ async fn a_cut_has_the_pending_and_the_retained_batches_and_no_withdrawn_one() {
     finish(3).await;
     log.forget(id(4), true).await.unwrap();
     assert_eq!(log.waiting().all, 3, "a retained batch is not pending");
-    retention.cut(now());
+    retention.cut(SystemClock.now());
     finish(5).await;
     log.forget(id(6), true).await.unwrap();
     keep(8).await;
@@ -134,7 +126,7 @@ async fn each_of_two_retentions_has_its_batches_and_its_pause() {
     log.keep(host(1), id(1), batch(&[1])).await.unwrap();
     log.forget(id(1), false).await.unwrap();
     for retention in &mut retentions {
-        retention.cut(now() + 9 * SECOND);
+        retention.cut(SystemClock.now() + 9 * SECOND);
     }
     let mut keep = std::pin::pin!(log.keep(host(1), id(2), batch(&[1])));
     for retention in retentions {
@@ -152,7 +144,7 @@ async fn batches_beyond_the_limit_of_a_retention_are_reported() {
         log.keep(host(1), id(number), batch(&[1])).await.unwrap();
         log.forget(id(number), false).await.unwrap();
     }
-    retention.cut(now());
+    retention.cut(SystemClock.now());
     let cut = retention.into_records().unwrap();
     assert_eq!((ids_in(&cut), cut.has_gaps), (vec![id(1), id(2)], true));
 }
@@ -162,7 +154,7 @@ async fn after_a_cut_no_batch_is_acknowledged_until_the_pause_ends() {
     const SECOND: Duration = Duration::from_secs(1);
     let log = log(&MemoryDisk::new());
     for (ending, seconds) in [("resume", 1), ("drop", 1), ("deadline", 3)] {
-        let (mut retention, begun) = (log.retain(1 << 20), now());
+        let (mut retention, begun) = (log.retain(1 << 20), SystemClock.now());
         retention.cut(begun + 3 * SECOND);
         let mut keep = std::pin::pin!(log.keep(host(1), id(1), batch(&[1])));
         assert!(timeout(SECOND, &mut keep).await.is_err(), "{ending}");
@@ -172,7 +164,7 @@ async fn after_a_cut_no_batch_is_acknowledged_until_the_pause_ends() {
             _ => {}
         }
         keep.await.unwrap();
-        assert_eq!((now() - begun).as_secs(), seconds, "{ending}");
+        assert_eq!((SystemClock.now() - begun).as_secs(), seconds, "{ending}");
     }
 }
 
@@ -191,16 +183,6 @@ async fn a_batch_cannot_be_withdrawn_once_its_replay_may_have_begun() {
     let restarted = log(&disk);
     assert_eq!(restarted.forget(id(3), true).await, Ok(false));
     assert_eq!(restarted.waiting().all, 2);
-}
-
-#[tokio::test]
-async fn a_batch_that_is_stored_again_stays_late() {
-    let log = log(&MemoryDisk::new());
-    log.keep(host(1), id(1), batch(&[1])).await.unwrap();
-    log.next_round();
-    log.next_round();
-    log.keep(host(1), id(1), batch(&[1])).await.unwrap();
-    assert_eq!(log.waiting(), BatchesWaiting { all: 1, late: 1 });
 }
 
 #[test]

@@ -3,9 +3,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use repair::cells::{Expiry, Row, WriteStamp};
 use repair::changes::{Cursor, LogPage};
-use schema::testing::{after, create_keyspace, create_table, formed, member};
+use schema::testing::{after, create_keyspace, formed, member};
 use schema::{CDC, KeyRange, MetadataChange, Order};
 use tokio::time::sleep;
 
@@ -13,12 +12,11 @@ use super::*;
 use crate::clock::{Clock, ManualClock, SystemClock};
 use crate::cluster::Cluster;
 use crate::config::CdcConfig;
-use crate::faults::Faults;
-use crate::replica::StandInQuota;
+use crate::fixture::{
+    cell_row, cluster_of, create_table_with, inserted_row, open_store, running_replica,
+};
 use crate::store::change_log::{LocalLogId, LogHead};
-use crate::store::commit::{QueueLimits, queue};
 use crate::store::engine::Family;
-use crate::store::open_in_memory;
 use crate::store::simulated::{MemoryDisk, Room};
 use crate::upkeep::reclaim::change_logs::LogRetention;
 
@@ -35,33 +33,22 @@ impl Lab {
         Self::with_clock(disk, Arc::new(SystemClock)).await
     }
 
-    #[expect(clippy::disallowed_methods, reason = "the commit loop of the test")]
     async fn with_clock(disk: &MemoryDisk, clock: Arc<dyn Clock>) -> Self {
-        let MetadataChange::CreateTable { mut spec, default_conflict, .. } = create_table(false)
-        else {
-            unreachable!()
-        };
-        spec.options.insert(CDC.to_owned(), "true".to_owned());
-        let table = MetadataChange::CreateTable { spec, default_conflict, if_not_exists: false };
+        let table = create_table_with(|spec| drop(spec.options.insert(CDC.into(), "true".into())));
         let keyspace = create_keyspace("app", 3);
         let value = after(formed(), &[keyspace, MetadataChange::WithLog(Box::new(table))]);
         let log = value.change_logs.iter().next().unwrap().id;
 
-        let opened = open_in_memory(disk, &mut || 77).unwrap();
-        let engine = Arc::clone(&opened.engine);
-        let (commits, commit_loop) = queue(opened, QueueLimits::default(), Faults::NONE).unwrap();
-        tokio::spawn(commit_loop.run());
-        let cluster = Arc::new(Cluster::new(commits.store_identity().host));
-        cluster.install(Snapshot::new(value).unwrap());
+        let replica = Arc::new(running_replica(open_store(disk, 77)));
+        let commits = replica.commits();
+        let cluster = cluster_of(commits.store_identity().host, value);
         commits.logs().follow(Arc::clone(&cluster), Arc::clone(&clock));
         commits.confirm().await.unwrap();
-        let replica = Arc::new(Replica::new(engine, commits, StandInQuota::up_to(0)));
         Self { replica, cluster, clock, log }
     }
 
     async fn write(&self, tokens: impl IntoIterator<Item = i64>, cause: Cause) {
-        let mut row = Row::default();
-        row.mark(WriteStamp { timestamp: 1, operation: 0 }, Expiry::Never);
+        let row = inserted_row(1);
         let key =
             |token| RowKey::new(TableEpoch { table: 0, epoch: 0 }, Token::new(token), b"k", b"");
         let rows = tokens.into_iter().map(|it| (key(it).into(), Bytes::from(row.encode())));
@@ -241,8 +228,7 @@ async fn entries_expire_at_their_age_even_after_the_clock_was_a_year_ahead() {
 async fn a_full_disk_halves_the_log_in_steps_and_keeps_its_newest_entries() {
     let disk = MemoryDisk::new();
     let lab = Lab::open(&disk).await;
-    let (mut row, stamp) = (Row::default(), WriteStamp { timestamp: 1, operation: 0 });
-    row.set(1, stamp, Expiry::Never, Some(vec![0; 1 << 20].into()));
+    let row = cell_row(1, 1, vec![0; 1 << 20]);
     let key = RowKey::new(TableEpoch { table: 0, epoch: 0 }, Token::new(1), b"k", b"");
     for _ in 0..40 {
         let rows = std::iter::once((key.clone().into(), Bytes::from(row.encode())));

@@ -2,41 +2,25 @@ mod views;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use repair::cells::{Expiry, Ranges, Row, WriteStamp};
+use repair::cells::{Expiry, Row, WriteStamp};
 use repair::changes::Cause;
-use ring::{StoreId, Strategy, Token};
-use schema::testing::{after, formed, keyspace};
+use ring::{StoreId, Token};
+use schema::testing::{after, create_keyspace, formed};
 use schema::{
-    Analyzer, ColumnKind, Conflict, Index, IndexClass, IndexTarget, MetadataChange, Order, RowKey,
-    Snapshot, TermRange,
+    Analyzer, ColumnKind, Conflict, Index, IndexClass, IndexTarget, Order, RowKey, Snapshot,
+    TermRange,
 };
 use types::CqlType;
 
 use super::*;
 use crate::clock::Random;
-use crate::faults::Faults;
-use crate::replica::StandInQuota;
+use crate::fixture::{create_table_with, open_store, range_tombstone, running_replica};
 use crate::row_list::RowList;
-use crate::store::commit::{CleanIndex, QueueLimits, queue};
-use crate::store::open_in_memory;
+use crate::store::commit::CleanIndex;
 use crate::store::simulated::{MemoryDisk, Room};
 
 const TABLE_EPOCH: TableEpoch = TableEpoch { table: 0, epoch: 0 };
 const INDEX: IndexId = IndexId(1);
-
-/// Opens a replica on `disk` and starts its commit loop. A new store draws `id` for its ids.
-#[expect(clippy::disallowed_methods, reason = "the commit loop of the test")]
-pub(in crate::replica) fn running_replica(
-    disk: &MemoryDisk,
-    id: u128,
-    quota_bytes: u64,
-) -> Replica {
-    let opened = open_in_memory(disk, &mut || id).unwrap();
-    let engine = Arc::clone(&opened.engine);
-    let (handle, commit_loop) = queue(opened, QueueLimits::default(), Faults::NONE).unwrap();
-    tokio::spawn(commit_loop.run());
-    Replica::new(engine, handle, StandInQuota::up_to(quota_bytes))
-}
 
 /// A replica with the LWW table `(k int, c int, v set<int>)`, and an index on the elements of `v`.
 struct Lab {
@@ -47,7 +31,7 @@ struct Lab {
 
 impl Lab {
     fn open(disk: &MemoryDisk) -> Self {
-        let replica = running_replica(disk, 7, 0).in_pieces_of(Some(3));
+        let replica = running_replica(open_store(disk, 7)).in_pieces_of(Some(3));
         Self { replica: Arc::new(replica), snapshot: snapshot(true), timestamp: 0 }
     }
 
@@ -116,32 +100,21 @@ impl Lab {
     }
 
     fn entries(&self) -> Vec<Bytes> {
-        let all = self.replica.engine.rows(
-            Family::Derived,
-            &entry::range(INDEX),
-            Order::Forward,
-            usize::MAX,
-        );
+        let range = entry::range(INDEX);
+        let all = self.replica.engine.rows(Family::Derived, &range, Order::Forward, usize::MAX);
         all.unwrap().into_iter().map(|(key, _)| key).collect()
     }
 }
 
 pub(in crate::replica) fn snapshot(has_index: bool) -> Snapshot {
-    let MetadataChange::CreateTable { mut spec, .. } = schema::testing::create_table(false) else {
-        unreachable!()
-    };
     let ty = CqlType::Set(Box::new(CqlType::Int));
-    spec.columns[1].2 = ty.clone();
-    spec.columns.insert(
-        1,
-        ("c".to_owned(), ColumnKind::Clustering(0, types::Order::Ascending), CqlType::Int),
-    );
-    let keyspace = keyspace("app", Strategy::Simple { replication_factor: 3 });
-    let changes = [
-        MetadataChange::CreateKeyspace { keyspace, if_not_exists: false },
-        MetadataChange::CreateTable { spec, default_conflict: Conflict::Lww, if_not_exists: false },
-    ];
-    let mut value = after(formed(), &changes);
+    let create = create_table_with(|spec| {
+        let clustering = ColumnKind::Clustering(0, types::Order::Ascending);
+        spec.conflict = Some(Conflict::Lww);
+        spec.columns[1].2 = ty.clone();
+        spec.columns.insert(1, ("c".to_owned(), clustering, CqlType::Int));
+    });
+    let mut value = after(formed(), &[create_keyspace("app", 3), create]);
     let keyspace = Arc::make_mut(&mut value.schema).keyspaces.get_mut("app").unwrap();
     let table = keyspace.tables.get_mut("t").unwrap();
     let index = Index {
@@ -276,8 +249,7 @@ async fn an_entry_stays_if_its_value_has_returned_or_is_only_under_a_range_tombs
     lab.write(1, [1]).await;
     assert_eq!(lab.replica.commits.commit(CleanIndex { index: lab.index(), entries }).await, Ok(0));
 
-    let mut ranges = Ranges::default();
-    ranges.cover(Bytes::new(), None, lab.timestamp);
+    let ranges = range_tombstone(b"", None, lab.timestamp);
     let prefix = RowKey::read(key(1)).unwrap().partition().as_bytes().clone();
     lab.replica.apply(vec![(prefix, ranges.encode().into())], Cause::Write, &[]).await.unwrap();
     assert_eq!(lab.find((1, 1), 9).await, Some(Vec::new()));

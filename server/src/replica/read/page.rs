@@ -183,15 +183,12 @@ impl PageBuilder {
 
 #[cfg(test)]
 mod tests {
-    use repair::cells::{Expiry, Row, WriteStamp};
 
     use super::*;
+    use crate::fixture::{cell_row, range_tombstone};
 
     fn page() -> ReplicaPage {
-        let mut row = Row::default();
-        row.set(1, WriteStamp { timestamp: 7, operation: 1 }, Expiry::Never, Some("v".into()));
-        let mut ranges = Ranges::default();
-        ranges.cover("b".into(), None, 5);
+        let (row, ranges) = (cell_row(1, 7, "v"), range_tombstone(b"b", None, 5));
         let rows = ["pa", "pc"].map(|key| (key.into(), RowCopy::Cells(row.clone())));
         ReplicaPage { heads: vec![("p".into(), ranges)], rows: rows.into(), has_more: true }
     }

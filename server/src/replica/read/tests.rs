@@ -26,10 +26,11 @@ use schema::{
 
 use crate::clock::Random;
 use crate::faults::Faults;
+use crate::fixture::{range_tombstone, replica_of};
 use crate::replica::index::tests::snapshot;
-use crate::replica::{EncodedPage, LocalSearch, PageQuery, Replica, SearchQuery, StandInQuota};
+use crate::replica::{EncodedPage, LocalSearch, PageQuery, Replica, SearchQuery};
 use crate::row_list::RowList;
-use crate::store::commit::{QueueLimits, queue};
+use crate::store::commit::QueueLimits;
 use crate::store::engine::Family;
 use crate::store::rocks::RocksOptions;
 
@@ -111,8 +112,7 @@ impl Partition<'_> {
     fn write(&self, random: &Random, timestamp: i64) {
         let filled = || REGULAR.filter(|row| !GAP.contains(row));
         let change = |rows: &mut dyn Iterator<Item = u8>, deleted: Range<u8>, at: i64| {
-            let mut tombstones = Ranges::default();
-            tombstones.cover(vec![deleted.start].into(), Some(vec![deleted.end].into()), at);
+            let tombstones = range_tombstone(&[deleted.start], Some(&[deleted.end]), at);
             Model { rows: rows.map(|row| (row, timestamp)).collect(), tombstones }
         };
         let hot = &mut HOT.into_iter().chain([STATIC]).filter(|_| random.below(8) > 0);
@@ -149,11 +149,7 @@ impl Partition<'_> {
         self.remove(&range);
         // The caches and the range index learn that the range is empty.
         self.read_all();
-        let mut list = RowList::default();
-        for (key, value) in &rows {
-            list.push(key, value);
-        }
-        let body = list.into_body();
+        let body = RowList::from_iter(rows).into_body();
         let span = RowList::span(&body).unwrap();
         self.commit(update, || assert!(block_on(self.replica.load(&span, vec![body])).unwrap()));
     }
@@ -315,11 +311,8 @@ fn run(seed: u64, cache_bytes: usize) {
         RocksOptions { cache_bytes: 256 << 10, log_bytes_max: 64 << 10, ..RocksOptions::default() };
     let mut opened = crate::store::open(home.path(), &options, &mut || 7).unwrap();
     opened.add_cache(cache_bytes, Faults::NONE);
-    let (engine, limits) =
-        (Arc::clone(&opened.engine), QueueLimits { lanes: 3, ..QueueLimits::default() });
-    let (commits, lanes) = queue(opened, limits, Faults::NONE).unwrap();
+    let (replica, lanes) = replica_of(opened, QueueLimits { lanes: 3, ..QueueLimits::default() });
     let lanes = lanes.spawn(|failure| panic!("{failure}")).unwrap();
-    let replica = Replica::new(engine, commits, StandInQuota::up_to(0));
     let replica = &Arc::new(replica.in_pieces_of(Some(100)).with_partition_cache(4 * cache_bytes));
     block_on(replica.indexes().follow(&snapshot(true))).unwrap();
     let index = replica.indexes().all().remove(0);

@@ -131,44 +131,32 @@ impl Replica {
 
 #[cfg(test)]
 mod tests {
-    use repair::cells::{Expiry, Row, WriteStamp};
     use repair::merkle::Digest;
     use ring::Token;
     use schema::{RowKey, TableEpoch};
 
     use super::*;
-    use crate::clock::Random;
     use crate::faults::Faults;
-    use crate::replica::StandInQuota;
-    use crate::store::commit::{QueueLimits, queue};
-    use crate::store::open_in_memory;
+    use crate::fixture::{deleted_row, inserted_row, open_counting, replica_of};
+    use crate::store::commit::QueueLimits;
     use crate::store::simulated::MemoryDisk;
 
     #[tokio::test]
     async fn a_row_that_is_written_after_it_was_read_is_not_purged() {
         let key =
             |token| RowKey::new(TableEpoch { table: 1, epoch: 0 }, Token::new(token), b"k", b"");
-        let (mut deleted, mut live) = (Row::default(), Row::default());
-        deleted.delete(1);
-        live.mark(WriteStamp { timestamp: 2, operation: 0 }, Expiry::Never);
-        let [deleted, live] = [deleted, live].map(|row| Bytes::from(row.encode()));
+        let [deleted, live] =
+            [deleted_row(1), inserted_row(2)].map(|row| Bytes::from(row.encode()));
         // The write is in the group of the purge, or in the one before.
         for group_max in [1, 2] {
-            let random = Random::seeded(1);
-            let mut opened =
-                open_in_memory(&MemoryDisk::new(), &mut || random.next_u128()).unwrap();
+            let mut opened = open_counting(&MemoryDisk::new(), 0);
             opened.add_cache(1 << 20, Faults::NONE);
-            let (engine, limits) =
-                (Arc::clone(&opened.engine), QueueLimits { group_max, ..QueueLimits::default() });
-            let (commits, mut commit_loop) = queue(opened, limits, Faults::NONE).unwrap();
-            let replica = Replica::new(Arc::clone(&engine), commits, StandInQuota::up_to(0));
+            let limits = QueueLimits { group_max, ..QueueLimits::default() };
+            let (replica, mut commit_loop) = replica_of(opened, limits);
+            let engine = replica.engine();
             let write = |token, row: &Bytes| {
-                replica.apply_with_callback(
-                    vec![(key(token).into(), row.clone())],
-                    repair::changes::Cause::Write,
-                    &[],
-                    drop,
-                );
+                let rows = vec![(key(token).into(), row.clone())];
+                replica.apply_with_callback(rows, repair::changes::Cause::Write, &[], drop);
             };
             (1..=3).for_each(|token| write(token, &deleted));
             while commit_loop.step().unwrap() {}

@@ -91,22 +91,15 @@ impl Fence {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::store::commit::{CommitLoop, QueueLimits, queue};
-    use crate::store::open_in_memory;
+    use crate::fixture::{open_counting, replica_of};
+    use crate::store::commit::{CommitLoop, QueueLimits};
     use crate::store::simulated::MemoryDisk;
 
     /// Opens the store on `disk` and returns its fence and commit loop. New ids start after
     /// `drawn`.
     fn opened(disk: &MemoryDisk, drawn: u128) -> (Fence, CommitLoop) {
-        let mut drawn = drawn;
-        let opened = open_in_memory(disk, &mut || {
-            drawn += 1;
-            drawn
-        });
-        let opened = opened.unwrap();
-        let engine = Arc::clone(&opened.engine);
-        let (handle, commit_loop) = queue(opened, QueueLimits::default(), Faults::NONE).unwrap();
-        (Fence::load(engine.as_ref(), handle).unwrap(), commit_loop)
+        let (replica, commit_loop) = replica_of(open_counting(disk, drawn), QueueLimits::default());
+        (Fence::load(replica.engine().as_ref(), replica.commits().clone()).unwrap(), commit_loop)
     }
 
     #[tokio::test]

@@ -196,62 +196,37 @@ fn has_hint(engine: &dyn Engine, row: &[u8], hosts: &[HostId]) -> Result<bool, E
 
 #[cfg(test)]
 mod tests {
-    use ring::StoreId;
     use uuid::Uuid;
 
     use super::*;
+    use crate::fixture::{mutation, open_committer};
     use crate::store::commit::Committer;
-    use crate::store::open_in_memory;
     use crate::store::simulated::MemoryDisk;
 
     const ROW: &[u8] = b"row";
-
-    fn host() -> HostId {
-        HostId(Uuid::from_u128(7))
-    }
-
-    fn committer() -> Committer {
-        let opened = open_in_memory(&MemoryDisk::new(), &mut || StoreId(1).0).unwrap();
-        Committer::new(opened, Faults::NONE).unwrap()
-    }
+    const HOST: HostId = HostId(Uuid::from_u128(7));
 
     /// A write of the row that the host has missed.
-    struct Missing(&'static [u8]);
-
-    impl Mutation for Missing {
-        type Answer = ();
-
-        fn size(&self) -> usize {
-            self.0.len()
-        }
-
-        fn run(self, txn: &mut WriteTxn<'_>) {
-            txn.put(Family::Rows, ROW, self.0);
-            put_hints(txn, [ROW], &[host()]);
-        }
+    fn missed(value: &'static [u8]) -> impl Mutation<Answer = ()> {
+        mutation(move |txn| {
+            txn.put(Family::Rows, ROW, value);
+            put_hints(txn, [ROW], &[HOST]);
+        })
     }
 
     /// Reads the stored row and its hint.
-    struct Look;
-
-    impl Mutation for Look {
-        type Answer = (Option<Bytes>, Option<Bytes>);
-
-        fn size(&self) -> usize {
-            0
-        }
-
-        fn run(self, txn: &mut WriteTxn<'_>) -> Self::Answer {
-            let hint = Hint { host: host(), row: ROW, sequence: 0 }.key();
+    fn look() -> impl Mutation<Answer = (Option<Bytes>, Option<Bytes>)> {
+        let hint = Hint { host: HOST, row: ROW, sequence: 0 }.key();
+        mutation(move |txn| {
             (txn.get(Family::Rows, ROW).unwrap(), txn.get(Family::Hints, &hint).unwrap())
-        }
+        })
     }
 
     /// Describes a delivery of the current row, by a stand-in (`is_held`) or by a replica.
     fn delivered(committer: &mut Committer, is_held: bool) -> DeliveredHint {
-        let (row, hint_value) = committer.run(Look).unwrap();
+        let (row, hint_value) = committer.run(look()).unwrap();
         DeliveredHint {
-            hint: Hint { host: host(), row: ROW, sequence: 0 }.key().into(),
+            hint: Hint { host: HOST, row: ROW, sequence: 0 }.key().into(),
             hint_value: hint_value.unwrap(),
             row: ROW.into(),
             held: row.filter(|_| is_held),
@@ -266,25 +241,25 @@ mod tests {
 
     #[test]
     fn a_repeatedly_written_row_has_one_hint() {
-        let mut committer = committer();
+        let mut committer = open_committer(&MemoryDisk::new(), 1);
         let mut values = std::collections::BTreeSet::new();
         for _ in 0..100 {
-            committer.run(Missing(b"a")).unwrap();
-            values.insert(committer.run(Look).unwrap().1.unwrap());
+            committer.run(missed(b"a")).unwrap();
+            values.insert(committer.run(look()).unwrap().1.unwrap());
         }
         assert_eq!(values.len(), 100, "each write changes the value of the hint");
         let delivered = delivered(&mut committer, false);
         assert_eq!(forget(&mut committer, delivered), 1);
-        assert_eq!(committer.run(Look).unwrap(), (Some(Bytes::from("a")), None));
+        assert_eq!(committer.run(look()).unwrap(), (Some(Bytes::from("a")), None));
     }
 
     #[test]
     fn a_delivered_stand_in_row_is_deleted_with_its_hint() {
-        let mut committer = committer();
-        committer.run(Missing(b"a")).unwrap();
+        let mut committer = open_committer(&MemoryDisk::new(), 1);
+        committer.run(missed(b"a")).unwrap();
         let delivered = delivered(&mut committer, true);
         assert_eq!(forget(&mut committer, delivered), 1);
-        assert_eq!(committer.run(Look).unwrap(), (None, None));
+        assert_eq!(committer.run(look()).unwrap(), (None, None));
     }
 
     /// Stand-in D holds {1} and a hint for C, and delivers {1}. Then {1, 2} arrives with the same
@@ -294,13 +269,13 @@ mod tests {
     fn a_write_during_a_delivery_keeps_its_row_and_hint() {
         for is_held in [true, false] {
             for again in [&b"a"[..], b"b"] {
-                let mut committer = committer();
-                committer.run(Missing(b"a")).unwrap();
+                let mut committer = open_committer(&MemoryDisk::new(), 1);
+                committer.run(missed(b"a")).unwrap();
                 let delivered = delivered(&mut committer, is_held);
-                committer.run(Missing(again)).unwrap();
+                committer.run(missed(again)).unwrap();
                 let is_other_row = again == b"b";
                 assert_eq!(forget(&mut committer, delivered), 0);
-                let (row, hint) = committer.run(Look).unwrap();
+                let (row, hint) = committer.run(look()).unwrap();
                 assert!(hint.is_some(), "it is delivered once more");
                 assert_eq!(row.is_some(), !is_held || is_other_row);
             }

@@ -1,18 +1,16 @@
-use repair::cells::{Row, WriteStamp};
-use repair::version::Expiry;
 use ring::{HostId, Token};
 use schema::{Conflict, RowKey};
 use uuid::Uuid;
 
 use super::*;
-use crate::replica::index::tests::running_replica;
+use crate::fixture::{cell_bytes, open_store, running_replica};
 use crate::store::simulated::{MemoryDisk, Room};
 
 const TABLE_EPOCH: TableEpoch = TableEpoch { table: 1, epoch: 2 };
 const GROUP: GroupId = GroupId { table: 1, table_epoch: 2, partition: 3 };
 
 fn replica(disk: &MemoryDisk) -> Replica {
-    running_replica(disk, 7, 0)
+    running_replica(open_store(disk, 7))
 }
 
 fn ballot(counter: u64) -> Ballot {
@@ -24,9 +22,7 @@ fn key() -> RowKey {
 }
 
 fn accept(counter: u64, commits: bool) -> Vote {
-    let (mut row, mut rows) = (Row::default(), RowList::default());
-    row.set(1, WriteStamp { timestamp: 1, operation: 0 }, Expiry::Never, Some("v".into()));
-    rows.push(key().as_bytes(), &row.encode());
+    let rows = RowList::from_iter([(Bytes::from(key()), cell_bytes(1, 1, "v"))]);
     let value = ProposedRows { created_us: 0, rows: rows.into_body() };
     let proposal = Proposal { ballot: ballot(counter), sequence: 0, key: "k".into(), value };
     Vote::Accept { proposal, is_established: true, progress: Progress::default(), commits }

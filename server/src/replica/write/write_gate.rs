@@ -44,14 +44,12 @@ mod tests {
     use std::sync::Arc;
 
     use repair::version::SafeRule;
-    use ring::StoreId;
 
     use super::*;
-    use crate::faults::Faults;
+    use crate::fixture::open_committer;
     use crate::replica::{Apply, Missed, Stamp, WriteFailure};
     use crate::store::commit::Committer;
     use crate::store::identity::EpochError;
-    use crate::store::open_in_memory;
     use crate::store::simulated::MemoryDisk;
 
     /// Submits a replicated write and a client's write, and returns both results.
@@ -77,8 +75,7 @@ mod tests {
 
     #[test]
     fn a_closed_gate_rejects_writes_until_it_is_reopened() {
-        let opened = open_in_memory(&MemoryDisk::new(), &mut || StoreId(1).0).unwrap();
-        let mut committer = Committer::new(opened, Faults::NONE).unwrap();
+        let mut committer = open_committer(&MemoryDisk::new(), 1);
         assert_eq!(take(&mut committer), [Ok(()), Ok(())]);
         committer.run(WriteGate { is_open: false }).unwrap();
         let refused = || Err(WriteFailure::Epoch(EpochError::Leaving));

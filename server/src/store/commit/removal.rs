@@ -57,10 +57,9 @@ mod tests {
     use schema::{KeyRange, Order, RowKey};
 
     use super::*;
-    use crate::faults::Faults;
+    use crate::fixture::{open_committer, put_row};
     use crate::store::commit::{CommitError, Committer, Job};
     use crate::store::engine::Engine;
-    use crate::store::open_in_memory;
     use crate::store::simulated::MemoryDisk;
 
     const TABLE: TableEpoch = TableEpoch { table: 3, epoch: 0 };
@@ -73,28 +72,12 @@ mod tests {
         RowKey::new(TABLE, Token::new(token), b"p", b"").into()
     }
 
-    /// Writes a row with this token.
-    struct Put(i64);
-
-    impl Mutation for Put {
-        type Answer = ();
-
-        fn size(&self) -> usize {
-            1
-        }
-
-        fn run(self, txn: &mut WriteTxn<'_>) {
-            txn.put(Family::Rows, key(self.0), "row");
-        }
-    }
-
     /// Writes rows just inside and just outside both ends of the token range, and prepares the
     /// range's deletion.
     fn filled(disk: &MemoryDisk) -> (Committer, Removal) {
-        let opened = open_in_memory(disk, &mut || 1).unwrap();
-        let mut committer = Committer::new(opened, Faults::NONE).unwrap();
+        let mut committer = open_committer(disk, 1);
         for token in [-1, 0, (1 << 56) - 1, 1 << 56] {
-            committer.run(Put(token)).unwrap();
+            committer.run(put_row(key(token), "row")).unwrap();
         }
         let mark = committer.marks().total(TABLE, &tokens());
         (committer, Removal { table_epoch: TABLE, tokens: tokens(), mark })
@@ -109,7 +92,7 @@ mod tests {
     fn a_removal_is_durable_and_invalidates_the_digests() {
         let disk = MemoryDisk::new();
         let (mut committer, removal) = filled(&disk);
-        committer.run(Put(-1)).unwrap();
+        committer.run(put_row(key(-1), "row")).unwrap();
         let before = committer.engine.sequence();
         assert_eq!(committer.run(removal), Ok(true));
         assert!(committer.marks().of(TABLE, &tokens()).iter().all(|mark| *mark > before));
@@ -120,7 +103,7 @@ mod tests {
     #[test]
     fn nothing_is_deleted_if_a_row_was_written_since() {
         let (mut committer, removal) = filled(&MemoryDisk::new());
-        committer.run(Put(7)).unwrap();
+        committer.run(put_row(key(7), "row")).unwrap();
         assert_eq!(committer.run(removal), Ok(false));
         assert_eq!(keys(committer.engine.as_ref()).len(), 5);
     }
@@ -129,7 +112,7 @@ mod tests {
     fn a_write_in_the_same_group_stays_whether_it_comes_before_or_after() {
         for is_before in [true, false] {
             let (mut committer, removal) = filled(&MemoryDisk::new());
-            let (put, _) = Job::new(Put(7));
+            let (put, _) = Job::new(put_row(key(7), "row"));
             let (removal, answer) = Job::new(removal);
             committer.run_group(if is_before { [put, removal] } else { [removal, put] }).unwrap();
             assert_eq!(answer.into_ready(), Ok(!is_before));
@@ -142,7 +125,7 @@ mod tests {
     fn a_removal_shares_the_sync_of_its_group() {
         let (mut committer, removal) = filled(&MemoryDisk::new());
         let before = committer.engine.maintenance().stats().log_syncs;
-        committer.run_group([Job::new(removal).0, Job::new(Put(-2)).0]).unwrap();
+        committer.run_group([Job::new(removal).0, Job::new(put_row(key(-2), "row")).0]).unwrap();
         assert_eq!(committer.engine.maintenance().stats().log_syncs, before + 1);
     }
 

@@ -94,8 +94,8 @@ mod tests {
 
     use super::*;
     use crate::faults::Faults;
+    use crate::fixture::{open_store, put_row};
     use crate::store::commit::{Committer, Job};
-    use crate::store::open_in_memory;
     use crate::store::simulated::MemoryDisk;
 
     const TABLE: TableEpoch = TableEpoch { table: 3, epoch: 0 };
@@ -104,26 +104,14 @@ mod tests {
         RowKey::new(TABLE, Token::new(7), b"p", &[number]).into()
     }
 
-    struct Put(u8, &'static str);
-
-    impl Mutation for Put {
-        type Answer = ();
-
-        fn size(&self) -> usize {
-            1
-        }
-
-        fn run(self, txn: &mut WriteTxn<'_>) {
-            txn.put(Family::Rows, key(self.0), self.1);
-        }
-    }
-
     /// Stores and caches the rows 1, 2, 4 and 5, and prepares the purge of 2 and 4.
     fn filled() -> (Committer, Job) {
-        let mut opened = open_in_memory(&MemoryDisk::new(), &mut || 1).unwrap();
+        let mut opened = open_store(&MemoryDisk::new(), 1);
         opened.add_cache(1 << 20, Faults::NONE);
         let mut committer = Committer::new(opened, Faults::NONE).unwrap();
-        committer.run_group([1, 2, 4, 5].map(|number| Job::new(Put(number, "dead")).0)).unwrap();
+        committer
+            .run_group([1, 2, 4, 5].map(|number| Job::new(put_row(key(number), "dead")).0))
+            .unwrap();
         assert_eq!(stored(&committer), [1, 2, 4, 5]);
         let digest = |number| Digest::of_row(&key(number), b"dead");
         let bytes = key(2).len() + 4;
@@ -153,7 +141,7 @@ mod tests {
     fn a_write_into_the_span_survives_in_an_earlier_group_and_in_the_same() {
         for (number, order) in [3, 4].into_iter().flat_map(|it| [(it, 0), (it, 1), (it, 2)]) {
             let (mut committer, purge) = filled();
-            let put = Job::new(Put(number, "live")).0;
+            let put = Job::new(put_row(key(number), "live")).0;
             let groups = match order {
                 0 => vec![vec![put], vec![purge]],
                 1 => vec![vec![put, purge]],

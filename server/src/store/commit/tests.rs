@@ -8,12 +8,13 @@ use schema::KeyRange;
 
 use super::super::engine::Family;
 use super::super::identity::Origin;
+use super::super::open;
 use super::super::rocks::RocksOptions;
 use super::super::simulated::{MemoryDisk, Room};
 use super::super::suite::row_key;
-use super::super::{open, open_in_memory};
 use super::*;
 use crate::faults::Fault;
+use crate::fixture::{open_counting, open_store};
 
 const K: &[u8] = b"k";
 
@@ -95,16 +96,11 @@ fn stored(disk: &MemoryDisk) -> BTreeMap<Bytes, u64> {
 }
 
 fn committer(disk: &MemoryDisk, faults: Faults) -> Committer {
-    let mut drawn = 0;
-    let opened = open_in_memory(disk, &mut || {
-        drawn += 1;
-        drawn
-    });
-    Committer::new(opened.unwrap(), faults).unwrap()
+    Committer::new(open_counting(disk, 0), faults).unwrap()
 }
 
 fn running(disk: &MemoryDisk, limits: QueueLimits) -> (CommitHandle, CommitLoop) {
-    queue(open_in_memory(disk, &mut || 7).unwrap(), limits, Faults::NONE).unwrap()
+    queue(open_store(disk, 7), limits, Faults::NONE).unwrap()
 }
 
 fn jobs<const N: usize>(ops: [Op; N]) -> ([Job; N], [Pending<u64>; N]) {

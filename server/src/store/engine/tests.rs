@@ -1,8 +1,7 @@
 //! Tests of write batches.
 
-use repair::cells::{Expiry, Row, WriteStamp};
-
 use super::*;
+use crate::fixture::{cell_bytes, cell_row};
 
 #[test]
 fn batch_counts_the_bytes_of_what_it_keeps() {
@@ -15,18 +14,12 @@ fn batch_counts_the_bytes_of_what_it_keeps() {
     assert_eq!(batch.get(Family::Derived, b"gone"), Some(&StoreOp::Delete));
     assert_eq!(batch.get(Family::Hints, b"key"), None);
 }
-fn row(timestamp: i64, value: &'static str) -> (Row, Bytes) {
-    let mut row = Row::default();
-    let stamp = WriteStamp { timestamp, operation: 1 };
-    row.set(1, stamp, Expiry::Never, Some(Bytes::from_static(value.as_bytes())));
-    let bytes = row.encode().into();
-    (row, bytes)
-}
 
 #[test]
 fn merges_are_folded_into_the_pending_change() {
-    let ((mut both, older), (newer_row, newer)) = (row(1, "old"), row(2, "new"));
-    both.merge(&newer_row);
+    let (older, newer) = (cell_bytes(1, 1, "old"), cell_bytes(1, 2, "new"));
+    let mut both = cell_row(1, 1, "old");
+    both.merge(&cell_row(1, 2, "new"));
     let both = Bytes::from(both.encode());
     let change = |fill: &dyn Fn(&mut Batch)| {
         let mut batch = Batch::default();
@@ -51,7 +44,7 @@ fn operands_that_cannot_be_read_are_counted_when_they_are_folded() {
     let mut batch = Batch::default();
     batch.merge(Family::Rows, "k", "?");
     assert_eq!(batch.unreadable(), 0, "it has not been decoded yet");
-    batch.merge(Family::Rows, "k", row(1, "x").1);
+    batch.merge(Family::Rows, "k", cell_bytes(1, 1, "x"));
     assert_eq!(batch.unreadable(), 1);
 }
 

@@ -1,5 +1,6 @@
 use super::super::simulated::{MemoryDisk, MemoryEngine};
 use super::*;
+use crate::fixture::commit_synced;
 
 /// A disk with a node on it, and a source of "random" numbers that never repeats.
 struct Lab {
@@ -25,12 +26,10 @@ impl Lab {
     }
 
     fn set_record(&self, bytes: Option<Bytes>) {
-        let mut batch = Batch::default();
-        match bytes {
+        commit_synced(&self.engine, |batch| match bytes {
             Some(bytes) => batch.put(Family::Local, NAME, bytes),
             None => batch.delete(Family::Local, NAME),
-        }
-        self.engine.commit(&batch, Durability::Synced).unwrap();
+        });
     }
 
     fn record(&self) -> Record {
@@ -85,9 +84,8 @@ fn renewal_outlasts_a_crash_and_begins_one_generation() {
 fn start_of_an_earlier_recounters_the_trust_in_the_journal() {
     let mut lab = Lab::new();
     lab.boot().unwrap();
-    let (trust, mut batch) = (Bytes::from(crate::store::journal::TRUST), Batch::default());
-    batch.put(Family::Local, trust.clone(), "trust");
-    lab.engine.commit(&batch, Durability::Synced).unwrap();
+    let trust = Bytes::from(crate::store::journal::TRUST);
+    commit_synced(&lab.engine, |batch| batch.put(Family::Local, trust.clone(), "trust"));
     assert!(!lab.boot().unwrap().runs().follows_unlisted());
     assert!(lab.engine.get(Family::Local, &trust).unwrap().is_some());
     lab.set_record(Some(Record { counter: 1 << 20, ..lab.record() }.encode()));

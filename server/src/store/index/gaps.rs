@@ -172,8 +172,8 @@ mod tests {
     use schema::IndexId;
 
     use super::*;
+    use crate::fixture::open_rocks;
     use crate::store::engine::{Batch, Durability, Tier};
-    use crate::store::rocks::{RocksEngine, RocksOptions};
 
     #[test]
     fn a_long_gap_is_compacted_after_a_walk_has_crossed_it() {
@@ -185,8 +185,7 @@ mod tests {
             (1_000..3_000, Order::Forward, 0),
             (500..1_000, Order::Forward, 500),
         ] {
-            let directory = tempfile::tempdir().unwrap();
-            let engine = RocksEngine::open(directory.path(), RocksOptions::default()).unwrap();
+            let (_folder, engine) = open_rocks();
             let mut batch = Batch::default();
             (0..3_000).for_each(|job| batch.put(Family::Derived, key(job), Bytes::new()));
             engine.commit(&batch, Durability::Unsynced).unwrap();

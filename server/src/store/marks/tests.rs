@@ -9,13 +9,14 @@ use proptest::prelude::*;
 use ring::Token;
 use schema::{Order, RowKey};
 
-use super::super::commit::{Committer, Mutation, WriteTxn};
+use super::super::commit::{Committer, Mutation};
 use super::super::engine::Engine;
 use super::super::rocks::RocksOptions;
 use super::super::simulated::{MemoryDisk, Room};
-use super::super::{OpenStore, open, open_in_memory};
+use super::super::{OpenStore, open};
 use super::*;
 use crate::faults::Faults;
+use crate::fixture::{mutation, open_store};
 
 const TABLE_EPOCH: TableEpoch = TableEpoch { table: 1, epoch: 2 };
 const ENDED: TableEpoch = TableEpoch { table: 1, epoch: 1 };
@@ -50,21 +51,8 @@ fn key(table_epoch: TableEpoch, slice: usize) -> RowKey {
     RowKey::new(table_epoch, token, b"k", b"")
 }
 
-struct Write {
-    key: RowKey,
-    number: u64,
-}
-
-impl Mutation for Write {
-    type Answer = ();
-
-    fn size(&self) -> usize {
-        1
-    }
-
-    fn run(self, txn: &mut WriteTxn<'_>) {
-        txn.put(Family::Rows, self.key, self.number.to_be_bytes().to_vec());
-    }
+fn write(key: RowKey, number: u64) -> impl Mutation<Answer = ()> {
+    mutation(move |txn| txn.put(Family::Rows, key, number.to_be_bytes().to_vec()))
 }
 
 struct World {
@@ -82,7 +70,7 @@ impl World {
     }
 
     fn in_memory() -> Self {
-        Self::new(open_in_memory(&MemoryDisk::new(), &mut || 1).unwrap())
+        Self::new(open_store(&MemoryDisk::new(), 1))
     }
 
     fn on_disk(home: &Path) -> Self {
@@ -92,7 +80,7 @@ impl World {
 
     fn write(&mut self, table_epoch: TableEpoch, slice: usize) {
         self.writes += 1;
-        self.committer.run(Write { key: key(table_epoch, slice), number: self.writes }).unwrap();
+        self.committer.run(write(key(table_epoch, slice), self.writes)).unwrap();
     }
 
     fn content(&self, slice: usize) -> Content {
@@ -200,17 +188,17 @@ fn a_digest_of_an_unchanged_slice_is_current() {
 #[test]
 fn a_mark_is_raised_before_the_result_even_if_the_commit_fails() {
     let disk = MemoryDisk::new();
-    let mut world = World::new(open_in_memory(&disk, &mut || 1).unwrap());
+    let mut world = World::new(open_store(&disk, 1));
     let sequence = world.engine.sequence();
     disk.set_room(Room::ReserveOnly);
-    assert!(world.committer.run(Write { key: key(TABLE_EPOCH, 0), number: 1 }).is_err());
+    assert!(world.committer.run(write(key(TABLE_EPOCH, 0), 1)).is_err());
     assert_eq!(world.mark(0), 0, "it was refused before anything was tried");
     disk.set_room(Room::Ample);
     world.write(TABLE_EPOCH, 0);
     assert!(world.mark(0) > sequence);
     let before = world.mark(0);
     disk.set_syncs_fail(true);
-    assert!(world.committer.run(Write { key: key(TABLE_EPOCH, 0), number: 2 }).is_err());
+    assert!(world.committer.run(write(key(TABLE_EPOCH, 0), 2)).is_err());
     assert!(world.mark(0) > before, "the write may have been applied");
 }
 

@@ -157,8 +157,8 @@ mod tests {
     use super::*;
     use crate::clock::{Clock, ClockReading, HybridClock, LEASE_US, ManualClock};
     use crate::faults::Faults;
+    use crate::fixture::{commit_synced, open_store};
     use crate::store::commit::Committer;
-    use crate::store::open_in_memory;
     use crate::store::simulated::MemoryDisk;
 
     const HOUR_US: i64 = 3_600_000_000;
@@ -173,7 +173,7 @@ mod tests {
 
     impl Node {
         fn start(wall: Arc<ManualClock>, disk: MemoryDisk) -> Self {
-            let opened = open_in_memory(&disk, &mut || 7).unwrap();
+            let opened = open_store(&disk, 7);
             let start = boot(opened.engine.as_ref(), wall.wall_us(), LEASE_US).unwrap();
             let ticking: Arc<dyn Clock> = Arc::<ManualClock>::clone(&wall);
             let clock = HybridClock::new(ticking, start.floor_us, start.bound_us);
@@ -270,9 +270,7 @@ mod tests {
         }
         assert_eq!(decode(&[]), None);
         let disk = MemoryDisk::new();
-        let mut batch = Batch::default();
-        batch.put(Family::Local, KEY, &b"?"[..]);
-        disk.open().commit(&batch, Durability::Synced).unwrap();
+        commit_synced(&disk.open(), |batch| batch.put(Family::Local, KEY, &b"?"[..]));
         let start = boot(&disk.open(), 5, 10).unwrap();
         assert_eq!(start, ClockStart { floor_us: i64::MIN, bound_us: 15, announced_us: i64::MIN });
         let start = boot(&disk.open(), 4, 10).unwrap();
@@ -283,7 +281,7 @@ mod tests {
     fn the_announced_bound_is_durable_and_unchanged_by_a_restart() {
         let disk = MemoryDisk::new();
         let start = || {
-            let opened = open_in_memory(&disk, &mut || 7).unwrap();
+            let opened = open_store(&disk, 7);
             let start = boot(opened.engine.as_ref(), 0, LEASE_US).unwrap();
             (start.announced_us, Committer::new(opened, Faults::NONE).unwrap())
         };
@@ -307,7 +305,7 @@ mod tests {
     #[test]
     fn stored_peer_bounds_lag_by_at_most_a_minute() {
         let disk = MemoryDisk::new();
-        let opened = open_in_memory(&disk, &mut || 7).unwrap();
+        let opened = open_store(&disk, 7);
         let engine = Arc::clone(&opened.engine);
         let mut committer = Committer::new(opened, Faults::NONE).unwrap();
         let peer = StoreId(9);

@@ -103,10 +103,7 @@ mod tests {
     use schema::testing::host;
 
     use super::*;
-    use crate::faults::Faults;
-    use crate::store::commit::Committer;
-    use crate::store::engine::{Batch, Durability};
-    use crate::store::open_in_memory;
+    use crate::fixture::{commit_synced, open_committer};
     use crate::store::simulated::MemoryDisk;
 
     const TABLE_EPOCH: TableEpoch = TableEpoch { table: 1, epoch: 2 };
@@ -114,8 +111,7 @@ mod tests {
     #[test]
     fn times_survive_a_restart_and_apply_to_one_store_id() {
         let disk = MemoryDisk::new();
-        let opened = open_in_memory(&disk, &mut || 7).unwrap();
-        let mut committer = Committer::new(opened, Faults::NONE).unwrap();
+        let mut committer = open_committer(&disk, 7);
         let mut run =
             |host, time| committer.run(NoteExchangeTimes(vec![(TABLE_EPOCH, host, time)]));
         run(host(1), Some(5)).unwrap();
@@ -139,9 +135,9 @@ mod tests {
         assert_eq!(good.as_ref(), [&[1][..], &[0; 15], &[7], &[0; 7], &[5]].concat());
         let engine = MemoryDisk::new().open();
         for bad in [&b""[..], &good[..24], &[&good[..], &[0]].concat(), &[2; NOTE_BYTES]] {
-            let mut batch = Batch::default();
-            batch.put(Family::Local, key(TABLE_EPOCH, host(3)), bad.to_vec());
-            engine.commit(&batch, Durability::Synced).unwrap();
+            commit_synced(&engine, |batch| {
+                batch.put(Family::Local, key(TABLE_EPOCH, host(3)), bad.to_vec());
+            });
             assert_eq!(exchange_times(&engine, StoreId(7)), Ok(BTreeMap::new()));
         }
     }

@@ -79,6 +79,7 @@ fn decode(note: &[u8]) -> Option<Vec<KeyRange>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::fixture::commit_synced;
     use crate::store::simulated::MemoryDisk;
 
     #[test]
@@ -104,9 +105,7 @@ mod tests {
         assert_eq!(decode(&note), Some(ranges.to_vec()));
         let engine = MemoryDisk::new().open();
         for bad in [&b""[..], b"\x02\0", &note[..5]] {
-            let mut batch = Batch::default();
-            batch.put(Family::Local, KEY, bad.to_vec());
-            engine.commit(&batch, Durability::Synced).unwrap();
+            commit_synced(&engine, |batch| batch.put(Family::Local, KEY, bad.to_vec()));
             assert_eq!(suspect_ranges(&engine), Ok(vec![KeyRange::all()]));
         }
     }

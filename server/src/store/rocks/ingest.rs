@@ -139,6 +139,7 @@ fn decode(bytes: &[u8]) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::fixture::open_rocks;
     use crate::store::rocks::RocksOptions;
 
     #[test]
@@ -156,8 +157,7 @@ mod tests {
 
     #[test]
     fn a_file_is_refused_during_a_checkpoint_and_ingested_afterwards() {
-        let folder = tempfile::tempdir().unwrap();
-        let engine = RocksEngine::open(folder.path(), RocksOptions::default()).unwrap();
+        let (_folder, engine) = open_rocks();
         let mut rows = [(&b"key"[..], &b"row"[..])].into_iter();
         let file = engine.write_sorted(Family::Derived, KeyRange::all(), &mut rows).unwrap();
         let is_stored = || engine.get(Family::Derived, b"key").unwrap().is_some();

@@ -71,13 +71,12 @@ fn place_of(token: Token) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::fixture::open_rocks;
     use crate::store::engine::{Batch, Durability, Engine, Family};
-    use crate::store::rocks::{RocksEngine, RocksOptions};
 
     #[test]
     fn small_and_wide_tables_are_measured_and_large_ones_are_sampled() {
-        let folder = tempfile::tempdir().unwrap();
-        let engine = RocksEngine::open(folder.path(), RocksOptions::default()).unwrap();
+        let (_folder, engine) = open_rocks();
         let cases = [(1, 0, 1, 0), (2, 50, 1, 0), (3, 3, 1_000, 0), (4, 20_000, 1, 20)];
         for (table, partitions, rows_each, error_percent) in cases {
             let (table, mut batch) = (TableEpoch { table, epoch: 0 }, Batch::default());

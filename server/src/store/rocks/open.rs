@@ -329,16 +329,15 @@ mod tests {
     use schema::KeyRange;
 
     use super::*;
-    use crate::store::engine::{Batch, Durability, Engine};
+    use crate::fixture::commit_synced;
+    use crate::store::engine::Engine;
     use crate::store::rocks::{CheckpointReader, RocksEngine};
 
     /// A store with one row, as another release would leave it: without one of this release's
     /// families, and with one that this release does not know.
     fn store_of_another_release(path: &Path) {
         let engine = RocksEngine::open(path, RocksOptions::default()).unwrap();
-        let mut batch = Batch::default();
-        batch.put(Family::Rows, "key", "row");
-        engine.commit(&batch, Durability::Synced).unwrap();
+        commit_synced(&engine, |batch| batch.put(Family::Rows, "key", "row"));
         let db = Arc::clone(&engine.db);
         drop(engine);
         let mut db = Arc::into_inner(db).unwrap();
@@ -349,20 +348,12 @@ mod tests {
     }
 
     #[test]
-    fn a_backup_opens_with_the_families_that_it_has() {
+    fn a_backup_and_a_store_under_salvage_open_with_the_families_that_they_have() {
         let directory = tempfile::tempdir().unwrap();
         store_of_another_release(directory.path());
-        let (rows, _) = CheckpointReader::open(directory.path())
-            .unwrap()
-            .page(Family::Rows, &KeyRange::all(), 99)
-            .unwrap();
+        let backup = CheckpointReader::open(directory.path()).unwrap();
+        let (rows, _) = backup.page(Family::Rows, &KeyRange::all(), 99).unwrap();
         assert_eq!(rows, [("key".into(), "row".into())]);
-    }
-
-    #[test]
-    fn a_store_opens_for_salvage_with_the_families_that_it_has() {
-        let directory = tempfile::tempdir().unwrap();
-        store_of_another_release(directory.path());
         let engine =
             RocksEngine::open_read_only(directory.path(), RocksOptions::default()).unwrap();
         assert!(engine.has_family(Family::Rows) && !engine.has_family(Family::Derived));

@@ -37,17 +37,15 @@ impl Pacing {
 mod tests {
     use super::*;
     use crate::clock::Stopwatch;
-    use crate::store::engine::{Batch, Durability, Engine, Family};
+    use crate::fixture::{batch_of, commit_unsynced, open_rocks};
+    use crate::store::engine::{Durability, Engine, Family};
     use crate::store::rocks::{RocksEngine, RocksOptions};
 
     #[test]
     fn a_commit_is_delayed_while_level_0_has_too_many_tables() {
-        let folder = tempfile::tempdir().unwrap();
-        let engine = RocksEngine::open(folder.path(), RocksOptions::default()).unwrap();
+        let (_folder, engine) = open_rocks();
         let commit = |bytes: usize| {
-            let mut batch = Batch::default();
-            batch.put(Family::Rows, "key", vec![0; bytes]);
-            engine.commit(&batch, Durability::Unsynced).unwrap();
+            commit_unsynced(&engine, |batch| batch.put(Family::Rows, "key", vec![0; bytes]));
         };
         commit(1);
         engine.flush().unwrap();
@@ -62,12 +60,9 @@ mod tests {
 
     #[test]
     fn a_stop_ends_the_calls_that_wait_for_a_compaction_and_loses_no_row() {
-        let folder = tempfile::tempdir().unwrap();
-        let engine = RocksEngine::open(folder.path(), RocksOptions::default()).unwrap();
+        let (folder, engine) = open_rocks();
         let commit = |value: &'static str| {
-            let mut batch = Batch::default();
-            batch.put(Family::Rows, "key", value);
-            engine.commit(&batch, Durability::Synced)
+            engine.commit(&batch_of(|it| it.put(Family::Rows, "key", value)), Durability::Synced)
         };
         commit("flushed").and_then(|()| engine.flush()).unwrap();
         commit("logged").unwrap();

@@ -67,9 +67,10 @@ mod tests {
     use schema::{Order, TableEpoch};
 
     use super::*;
+    use crate::fixture::open_rocks;
     use crate::store::engine::{Batch, Durability, Engine, EngineError, Family, Tier};
+    use crate::store::rocks::RocksEngine;
     use crate::store::rocks::table_format::BLOOM_BITS;
-    use crate::store::rocks::{RocksEngine, RocksOptions};
 
     const TABLE: TableEpoch = TableEpoch { table: 1, epoch: 0 };
     const CLUSTERINGS: [&[u8]; 6] = [&[], &[0], &[7, 0, 1], &[0xFF], &[0xFF; 16], &[0xFF; 40]];
@@ -108,8 +109,7 @@ mod tests {
 
     #[test]
     fn scans_find_the_same_keys_as_without_filters() {
-        let folder = tempfile::tempdir().unwrap();
-        let engine = RocksEngine::open(folder.path(), RocksOptions::default()).unwrap();
+        let (_folder, engine) = open_rocks();
         let (mut random, mut model) = (StdRng::seed_from_u64(1), BTreeSet::new());
         for step in 0..300 {
             let (chosen, mut batch) = (partition(random.random_range(0..12)), Batch::default());
@@ -160,8 +160,7 @@ mod tests {
 
     #[test]
     fn a_read_of_an_absent_partition_needs_no_data_block() {
-        let folder = tempfile::tempdir().unwrap();
-        let engine = RocksEngine::open(folder.path(), RocksOptions::default()).unwrap();
+        let (_folder, engine) = open_rocks();
         let mut batch = Batch::default();
         for number in (0..=200).step_by(2) {
             batch.put(Family::Rows, partition(number).row(&[1]), vec![0; 1_000]);

@@ -199,17 +199,14 @@ fn just_before(end: &[u8]) -> Vec<u8> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::fixture::{commit_unsynced, open_rocks};
     use crate::store::engine::{Batch, Durability};
-    use crate::store::rocks::RocksOptions;
 
     #[test]
     fn a_memtable_admits_only_a_few_short_range_deletions() {
-        let folder = tempfile::tempdir().unwrap();
-        let engine = RocksEngine::open(folder.path(), RocksOptions::default()).unwrap();
+        let (_folder, engine) = open_rocks();
         let admitted = |rows| (0..1_000).filter(|_| engine.admit_range_deletion(rows)).count();
-        let mut batch = Batch::default();
-        batch.put(Family::Rows, "key", "row");
-        engine.commit(&batch, Durability::Unsynced).unwrap();
+        commit_unsynced(&engine, |batch| batch.put(Family::Rows, "key", "row"));
         assert_eq!([16, 400, 16].map(admitted), [5, 96, 0]);
         engine.flush().unwrap();
         assert_eq!([16, 1_024].map(admitted), [5, 1_000]);
@@ -217,8 +214,7 @@ mod tests {
 
     #[test]
     fn an_emptied_range_takes_one_entry_and_spares_the_later_writes_of_its_batch() {
-        let folder = tempfile::tempdir().unwrap();
-        let engine = RocksEngine::open(folder.path(), RocksOptions::default()).unwrap();
+        let (_folder, engine) = open_rocks();
         let (mut written, mut purged) = (Batch::default(), Batch::default());
         (0..=99_u8).for_each(|key| written.put(Family::Rows, vec![key], "old"));
         (1..99_u8).for_each(|key| purged.delete(Family::Rows, vec![key]));

@@ -127,7 +127,8 @@ mod tests {
     use tracing::{Event, Level, Metadata};
 
     use super::*;
-    use crate::store::engine::{Batch, Durability, Engine};
+    use crate::fixture::commit_unsynced;
+    use crate::store::engine::Engine;
     use crate::store::rocks::leave_out::{is_manifest, list};
 
     /// Collects the logged errors.
@@ -182,9 +183,8 @@ mod tests {
         engine.db.set_options_cf(engine.family(Family::Rows), &manual).unwrap();
         // RocksDB opens 16 tables of level 0 at once, and later reads the properties of 20.
         for key in 0..20 {
-            let mut batch = Batch::default();
-            batch.put(Family::Rows, vec![key, 0], "row");
-            engine.commit(&batch, Durability::Unsynced).and_then(|()| engine.flush()).unwrap();
+            commit_unsynced(&engine, |batch| batch.put(Family::Rows, vec![key, 0], "row"));
+            engine.flush().unwrap();
         }
         compact_first(&engine);
         engine.keeping_files(|| open_across_compaction(&engine)).unwrap();

@@ -5,13 +5,13 @@ use std::process::Command;
 
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
-use repair::cells::{Expiry, Row, WriteStamp};
 use tempfile::TempDir;
 
 use super::chains::CHAIN_MAX;
 use super::log_padding::PADDING_BYTES;
 use super::*;
 use crate::faults::Fault;
+use crate::fixture::{cell_bytes, commit_synced, commit_unsynced, files_with_extension};
 use crate::store::suite::{Lab, conformance, is_vacant, model, row_key};
 
 /// An engine in a temporary directory. A power cut is simulated by a copy without the WAL's tail.
@@ -61,6 +61,19 @@ impl RocksLab {
     fn set_options(&mut self, options: RocksOptions) {
         self.options = options;
         self.reopen();
+    }
+
+    /// Closes the engine, changes the content of its WAL, and reopens it.
+    fn spoil_log(&mut self, spoil: impl FnOnce(&mut Vec<u8>)) {
+        self.spoil(|home| {
+            let mut log = fs::read(newest_log(home)).unwrap();
+            spoil(&mut log);
+            fs::write(newest_log(home), log).unwrap();
+        });
+    }
+
+    fn recovery(&self) -> Recovery {
+        self.engine().maintenance().recovery()
     }
 
     /// Closes the engine, applies `spoil` to its directory, and reopens it.
@@ -139,7 +152,7 @@ impl Lab for RocksLab {
     fn spoil_rows(&mut self) {
         self.engine.as_ref().expect("open").flush().unwrap();
         self.spoil(|home| {
-            for path in files(home, "sst") {
+            for path in files_with_extension(home, "sst") {
                 let mut table = fs::read(&path).unwrap();
                 let data = table.len() / 2;
                 table[..data].iter_mut().for_each(|byte| *byte ^= 0x55);
@@ -149,26 +162,15 @@ impl Lab for RocksLab {
     }
 
     fn spoil_the_synced_log(&mut self) {
-        self.spoil(|home| {
-            let path = newest_log(home);
-            let mut log = fs::read(&path).unwrap();
+        self.spoil_log(|log| {
             let middle = log.len() / 2;
             log[middle] ^= 1;
-            fs::write(&path, log).unwrap();
         });
     }
 }
 
-fn files(home: &Path, extension: &str) -> Vec<PathBuf> {
-    let paths = fs::read_dir(home).unwrap().map(|entry| entry.unwrap().path());
-    let mut found: Vec<_> =
-        paths.filter(|path| path.extension().is_some_and(|found| found == extension)).collect();
-    found.sort();
-    found
-}
-
 fn newest_log(home: &Path) -> PathBuf {
-    files(home, "log").pop().unwrap()
+    files_with_extension(home, "log").pop().unwrap()
 }
 
 conformance!(RocksLab);
@@ -211,14 +213,19 @@ fn lab_with_rows() -> RocksLab {
 }
 
 #[test]
-fn log_that_ends_too_early_is_damaged() {
-    let mut lab = lab_with_rows();
-    lab.spoil(|home| {
-        let log = fs::OpenOptions::new().write(true).open(newest_log(home)).unwrap();
-        log.set_len(log.metadata().unwrap().len() - 1).unwrap();
-    });
-    assert_eq!(lab.engine().maintenance().recovery(), Recovery::Damaged);
-    assert_eq!(lab.rows(Family::Rows).len(), 49);
+fn a_short_or_changed_last_write_is_damage_but_bytes_after_it_are_a_torn_tail() {
+    type Spoil = fn(&mut Vec<u8>);
+    let cases: [(Spoil, _, _); 4] = [
+        (|log| log.truncate(log.len() - 1), Recovery::Damaged, 49),
+        (|log| *log.iter_mut().nth_back(2).unwrap() ^= 1, Recovery::Damaged, 49),
+        (|log| log.extend([0; 40]), Recovery::Whole, 50),
+        (|log| log.extend([0xAB; 40]), Recovery::Whole, 50),
+    ];
+    for (number, (spoil, recovery, rows)) in cases.into_iter().enumerate() {
+        let mut lab = lab_with_rows();
+        lab.spoil_log(spoil);
+        assert_eq!((lab.recovery(), lab.rows(Family::Rows).len()), (recovery, rows), "{number}");
+    }
 }
 
 #[test]
@@ -226,16 +233,14 @@ fn small_commits_overwrite_padding_that_does_not_accumulate() {
     let mut lab = lab_with_rows();
     let (mut lengths, value) = (Vec::new(), "value".repeat(200));
     for _ in 0..10 * PADDING_BYTES / value.len() {
-        let mut batch = Batch::default();
-        batch.put(Family::Rows, "key", value.clone());
-        lab.commit(&batch, Durability::Unsynced);
+        commit_unsynced(lab.engine(), |batch| batch.put(Family::Rows, "key", value.clone()));
         lengths.push(fs::metadata(lab.log_path()).unwrap().len());
     }
     lengths.dedup();
     assert!(lengths.len() < 25, "the file grew {} times", lengths.len());
     assert!(lengths.last().unwrap() - lab.log_bytes() <= PADDING_BYTES as u64);
     lab.crash_with(|_| {});
-    assert_eq!(lab.engine().maintenance().recovery(), Recovery::Whole);
+    assert_eq!(lab.recovery(), Recovery::Whole);
     assert_eq!(lab.rows(Family::Rows).len(), 51);
 }
 
@@ -248,12 +253,7 @@ fn padding_hides_no_damage_to_synced_records() {
         let mut lab = lab_with_rows();
         assert!(fs::metadata(lab.log_path()).unwrap().len() > end);
         lab.crash_with(|log| log.write_all_at(&bytes, at).unwrap());
-        assert_eq!(
-            lab.engine().maintenance().recovery(),
-            Recovery::Damaged,
-            "{} bytes at {at}",
-            bytes.len()
-        );
+        assert_eq!(lab.recovery(), Recovery::Damaged, "{} bytes at {at}", bytes.len());
     }
 }
 
@@ -267,20 +267,19 @@ fn an_ingestion_hides_no_damage_to_the_wal() {
     ];
     for (number, (spoil, recovery)) in spoilers.into_iter().enumerate() {
         let mut lab = lab_with_rows();
-        let (engine, mut batch) = (lab.engine(), Batch::default());
+        let engine = lab.engine();
         // The later records are in another block of the WAL than the damage.
-        batch.put(Family::Local, "filler", vec![1; 64 << 10]);
-        engine.commit(&batch, Durability::Synced).unwrap();
+        commit_synced(engine, |batch| batch.put(Family::Local, "filler", vec![1; 64 << 10]));
         let mut rows = [(&b"~"[..], &b"row"[..])].into_iter();
         let file = engine.write_sorted(Family::Rows, KeyRange::prefix("~"), &mut rows).unwrap();
         let reader = engine.snapshot(Tier::Disk).unwrap();
         engine.ingest(&file).unwrap();
         drop(reader);
         lab.crash_with(spoil);
-        assert_eq!(lab.engine().maintenance().recovery(), recovery, "case {number}");
+        assert_eq!(lab.recovery(), recovery, "case {number}");
         lab.engine().maintenance().settle().unwrap();
         lab.reopen();
-        assert_eq!(lab.engine().maintenance().recovery(), Recovery::Whole, "case {number}");
+        assert_eq!(lab.recovery(), Recovery::Whole, "case {number}");
     }
 }
 
@@ -289,10 +288,7 @@ fn a_store_that_had_a_torn_write_still_tracks_its_wal_files() {
     let mut lab = lab_with_rows();
     let end = lab.log_bytes();
     lab.crash_with(|log| log.write_all_at(&[1, 2, 3, 4, 100, 0, 1, 9, 9], end).unwrap());
-    assert_eq!(
-        (lab.engine().maintenance().recovery(), lab.rows(Family::Rows).len()),
-        (Recovery::Whole, 50)
-    );
+    assert_eq!((lab.recovery(), lab.rows(Family::Rows).len()), (Recovery::Whole, 50));
     let options = fs::read_dir(lab.home.path()).unwrap().map(|entry| entry.unwrap().path());
     let newest = options.filter(|path| path.to_string_lossy().contains("OPTIONS-")).max().unwrap();
     assert!(fs::read_to_string(newest).unwrap().contains("track_and_verify_wals_in_manifest=true"));
@@ -302,7 +298,7 @@ fn a_store_that_had_a_torn_write_still_tracks_its_wal_files() {
 fn log_that_is_missing_is_damaged() {
     let mut lab = lab_with_rows();
     lab.spoil(|home| fs::remove_file(newest_log(home)).unwrap());
-    assert_eq!(lab.engine().maintenance().recovery(), Recovery::Damaged);
+    assert_eq!(lab.recovery(), Recovery::Damaged);
 }
 
 #[test]
@@ -312,7 +308,7 @@ fn rows_after_a_damaged_wal_block_are_kept() {
         lab.put(&format!("{number:02}"), &"value".repeat(1000));
     }
     lab.spoil_the_synced_log();
-    assert_eq!(lab.engine().maintenance().recovery(), Recovery::Damaged);
+    assert_eq!(lab.recovery(), Recovery::Damaged);
     let kept = lab.rows(Family::Rows).len();
     assert!((35..50).contains(&kept), "{kept} rows");
     assert!(lab.get("00").is_some() && lab.get("49").is_some());
@@ -367,12 +363,7 @@ fn operands_read(lab: &RocksLab, key: &str) -> u64 {
 #[test]
 fn operand_chain_stays_short_under_ten_thousand_blind_writes() {
     let mut lab = RocksLab::new();
-    let row = |timestamp: i64| {
-        let mut row = Row::default();
-        let value = Some(Bytes::copy_from_slice(&timestamp.to_be_bytes()));
-        row.set(1, WriteStamp { timestamp, operation: 1 }, Expiry::Never, value);
-        Bytes::from(row.encode())
-    };
+    let row = |timestamp: i64| cell_bytes(1, timestamp, timestamp.to_be_bytes().to_vec());
     for timestamp in 0..10_000 {
         lab.merge("hot", &row(timestamp));
         if timestamp % 1_000 == 7 {
@@ -393,11 +384,7 @@ fn operand_chain_stays_short_under_ten_thousand_blind_writes() {
 #[test]
 fn operand_chain_of_an_uncached_row_stays_short_on_a_slow_disk() {
     let mut lab = RocksLab::new();
-    let operand = |timestamp| {
-        let mut row = Row::default();
-        row.set(1, WriteStamp { timestamp, operation: 1 }, Expiry::Never, Some("v".into()));
-        Bytes::from(row.encode())
-    };
+    let operand = |timestamp| cell_bytes(1, timestamp, "v");
     lab.merge("hot", &operand(0));
     lab.flush();
     lab.reopen();
@@ -444,9 +431,7 @@ fn the_cache_tier_returns_whole_rows_or_reports_a_miss() {
     let mut write_column = |lab: &mut RocksLab, column: u32| {
         let mut batch = Batch::default();
         for key in keys.iter().filter(|_| random.next_u32() % 4 > 0) {
-            let (mut row, stamp) = (Row::default(), WriteStamp { timestamp: 1, operation: 1 });
-            row.set(column, stamp, Expiry::Never, Some(key.repeat(100).into()));
-            batch.merge(Family::Rows, key.clone(), row.encode());
+            batch.merge(Family::Rows, key.clone(), cell_bytes(column, 1, key.repeat(100)));
         }
         lab.commit(&batch, Durability::Synced);
     };
@@ -477,20 +462,6 @@ fn no_info_log_is_left_in_the_directory() {
     assert!(!lab.home.path().join("LOG").exists());
 }
 
-#[test]
-fn zeros_or_garbage_after_the_wal_are_a_torn_tail() {
-    for filler in [0_u8, 0xAB] {
-        let mut lab = lab_with_rows();
-        lab.spoil(|home| {
-            let mut log = fs::read(newest_log(home)).unwrap();
-            log.extend([filler; 40]);
-            fs::write(newest_log(home), log).unwrap();
-        });
-        assert_eq!(lab.engine().maintenance().recovery(), Recovery::Whole);
-        assert_eq!(lab.rows(Family::Rows).len(), 50);
-    }
-}
-
 /// A lab whose last write spans many pages and was not synced. Page number `page` of it is lost.
 fn lab_with_torn_write(page: usize) -> RocksLab {
     let mut lab = lab_with_rows();
@@ -499,12 +470,8 @@ fn lab_with_torn_write(page: usize) -> RocksLab {
     (0..20).for_each(|number| batch.put(Family::Rows, format!("torn {number}"), vec![7; 4096]));
     lab.engine().commit(&batch, Durability::Unsynced).unwrap();
     let synced = usize::try_from(lab.synced_bytes).unwrap();
-    lab.spoil(|home| {
-        let mut log = fs::read(newest_log(home)).unwrap();
-        let begin = synced.next_multiple_of(4096) + page * 4096;
-        log[begin..begin + 4096].fill(0);
-        fs::write(newest_log(home), log).unwrap();
-    });
+    let begin = synced.next_multiple_of(4096) + page * 4096;
+    lab.spoil_log(|log| log[begin..begin + 4096].fill(0));
     lab
 }
 
@@ -512,32 +479,18 @@ fn lab_with_torn_write(page: usize) -> RocksLab {
 fn a_write_that_was_not_synced_may_be_torn_anywhere() {
     for page in [0, 3, 8, 15] {
         let mut lab = lab_with_torn_write(page);
-        assert_eq!(lab.engine().maintenance().recovery(), Recovery::Whole, "page {page}");
+        assert_eq!(lab.recovery(), Recovery::Whole, "page {page}");
         assert_eq!(lab.rows(Family::Rows).len(), 50, "page {page}");
         lab.put("later", "value");
         lab.reopen();
-        assert_eq!(lab.engine().maintenance().recovery(), Recovery::Whole, "page {page}");
+        assert_eq!(lab.recovery(), Recovery::Whole, "page {page}");
     }
-}
-
-#[test]
-fn a_damaged_last_write_that_was_synced_is_noticed() {
-    let mut lab = lab_with_rows();
-    lab.spoil(|home| {
-        let mut log = fs::read(newest_log(home)).unwrap();
-        let last = log.len() - 3;
-        log[last] ^= 1;
-        fs::write(newest_log(home), log).unwrap();
-    });
-    assert_eq!(lab.engine().maintenance().recovery(), Recovery::Damaged);
-    assert_eq!(lab.rows(Family::Rows).len(), 49);
 }
 
 /// A lab with `SSTables` on several levels, in which each row was written several times.
 fn lab_with_tables() -> RocksLab {
     let mut lab = RocksLab::new();
-    let memtable_bytes = 2 << 20;
-    lab.set_options(RocksOptions { memtable_bytes, ..lab.options.clone() });
+    lab.shrink_memtables();
     let mut random = StdRng::seed_from_u64(1);
     for round in 0..6_u8 {
         let mut batch = Batch::default();
@@ -605,10 +558,7 @@ fn many_range_deletions_force_a_flush() {
 #[test]
 fn damage_of_a_table_is_found_although_a_cache_has_its_rows() {
     assert_scrub_finds_damage(|len| len / 2);
-}
-
-#[test]
-fn damage_of_the_footer_of_a_table_is_found_although_the_table_is_open() {
+    // This is the footer, which an open table has already read.
     assert_scrub_finds_damage(|len| len - 1);
 }
 
@@ -618,7 +568,7 @@ fn assert_scrub_finds_damage(place: impl Fn(usize) -> usize) {
     join_tables(&lab);
     let rows = lab.rows(Family::Rows);
     lab.engine().maintenance().reread(&[], &mut |_| {}).unwrap();
-    let tables = files(lab.home.path(), "sst").into_iter();
+    let tables = files_with_extension(lab.home.path(), "sst").into_iter();
     let largest = tables.max_by_key(|path| fs::metadata(path).unwrap().len()).unwrap();
     let mut table = fs::read(&largest).unwrap();
     let place = place(table.len());

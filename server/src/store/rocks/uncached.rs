@@ -118,10 +118,8 @@ mod tests {
         let copy = home.path().join("copy");
         engine.maintenance().copy_to(&copy).unwrap();
         let fetched = device_bytes_of(|| {
-            CheckpointReader::open(&copy)
-                .unwrap()
-                .page(Family::Rows, &KeyRange::all(), usize::MAX)
-                .unwrap();
+            let backup = CheckpointReader::open(&copy).unwrap();
+            backup.page(Family::Rows, &KeyRange::all(), usize::MAX).unwrap();
         });
         assert!(fetched >= BYTES, "{fetched} bytes came from the device");
     }

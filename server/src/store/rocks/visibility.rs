@@ -132,6 +132,7 @@ mod tests {
     use schema::{KeyRange, Order};
 
     use super::*;
+    use crate::fixture::{batch_of, open_rocks};
     use crate::store::engine::{Batch, Durability, Engine, Family, Tier};
     use crate::store::rocks::leave_out::is_ingested;
     use crate::store::rocks::{RocksEngine, RocksOptions};
@@ -181,8 +182,7 @@ mod tests {
 
     #[test]
     fn an_ingested_file_is_hidden_from_earlier_snapshots_and_is_not_rewritten() {
-        let folder = tempfile::tempdir().unwrap();
-        let engine = RocksEngine::open(folder.path(), RocksOptions::default()).unwrap();
+        let (folder, engine) = open_rocks();
         let ingest = |key: &'static str| {
             let mut rows = [(key.as_bytes(), &b"row"[..])].into_iter();
             let file = engine.write_sorted(Family::Rows, KeyRange::prefix(key), &mut rows);
@@ -202,10 +202,8 @@ mod tests {
 
     #[test]
     fn a_new_snapshot_does_not_make_rocksdb_rewrite_a_flushed_table() {
-        let folder = tempfile::tempdir().unwrap();
-        let engine = RocksEngine::open(folder.path(), RocksOptions::default()).unwrap();
-        let mut batch = Batch::default();
-        batch.put(Family::Rows, "key", "row");
+        let (_folder, engine) = open_rocks();
+        let batch = batch_of(|batch| batch.put(Family::Rows, "key", "row"));
         engine.commit(&batch, Durability::Unsynced).unwrap();
         engine.flush().unwrap();
         let tables = || engine.db.live_files().unwrap().into_iter().map(|it| it.name);

@@ -251,14 +251,12 @@ impl Log {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::store::rocks::RocksOptions;
+    use crate::fixture::{batch_of, open_rocks};
 
     #[test]
     fn the_watermark_does_not_rise_between_a_refused_batch_and_the_next_stored_one() {
-        let folder = tempfile::tempdir().unwrap();
-        let engine = RocksEngine::open(folder.path(), RocksOptions::default()).unwrap();
-        let mut batch = Batch::default();
-        batch.put(Family::Rows, "key", "row");
+        let (_folder, engine) = open_rocks();
+        let batch = batch_of(|batch| batch.put(Family::Rows, "key", "row"));
         let covers_all = || engine.log().watermark.is_above(engine.sequence() - 1);
         // This batch stands for a refused one, which also takes a sequence number.
         engine.commit(&batch, Durability::Unsynced).unwrap();

@@ -1,6 +1,7 @@
 use std::sync::Arc;
 
 use super::*;
+use crate::fixture::{batch_of, open_store};
 use crate::store::engine::Durability;
 use crate::store::identity::{IdentityError, OldRows, declare_rollback};
 use crate::store::simulated::MemoryDisk;
@@ -14,7 +15,7 @@ struct Started {
 
 impl Started {
     fn on(disk: &MemoryDisk, id: u128) -> Self {
-        let opened = open_in_memory(disk, &mut || id).unwrap();
+        let opened = open_store(disk, id);
         Self { runs: Arc::clone(opened.identity.runs()), engine: opened.engine }
     }
 
@@ -25,9 +26,10 @@ impl Started {
     }
 
     fn write(&self, durability: Durability) -> PlaceReport {
-        let mut batch = Batch::default();
-        batch.put(Family::Local, CURRENT, records::encode(&*self.runs.current.lock()));
-        self.engine.commit(&batch, durability).unwrap();
+        let current = records::encode(&*self.runs.current.lock());
+        self.engine
+            .commit(&batch_of(|it| it.put(Family::Local, CURRENT, current)), durability)
+            .unwrap();
         self.runs.note_stored(self.runs.current.lock().time_us);
         self.runs.report(self.engine.as_ref())
     }

@@ -7,6 +7,7 @@ use schema::Order;
 use tempfile::TempDir;
 
 use super::*;
+use crate::fixture::{commit_synced, files_with_extension};
 use crate::store::directory::DataDirectory;
 use crate::store::engine::{Batch, Durability, Recovery};
 use crate::store::{self, OpenError};
@@ -20,11 +21,14 @@ struct Home {
 }
 
 impl Home {
+    fn empty() -> Self {
+        let options = RocksOptions { reserve_bytes: 0, floor_bytes: 0, ..RocksOptions::default() };
+        Self { directory: tempfile::tempdir().unwrap(), options }
+    }
+
     /// Even rows are in one `SSTable`, odd rows in another, and the last hundred only in the WAL.
     fn filled() -> Self {
-        let directory = tempfile::tempdir().unwrap();
-        let options = RocksOptions { reserve_bytes: 0, floor_bytes: 0, ..RocksOptions::default() };
-        let home = Self { directory, options };
+        let home = Self::empty();
         let engine = home.open();
         let put = |numbers: &mut dyn Iterator<Item = u32>| {
             let mut batch = Batch::default();
@@ -56,9 +60,7 @@ impl Home {
     }
 
     fn files(&self, extension: &str) -> Vec<PathBuf> {
-        let paths = fs::read_dir(self.rows()).unwrap().map(|entry| entry.unwrap().path());
-        let has = |path: &PathBuf| path.extension().is_some_and(|found| found == extension);
-        let mut found: Vec<_> = paths.filter(has).collect();
+        let mut found = files_with_extension(&self.rows(), extension);
         found.sort_by_key(|path| fs::metadata(path).unwrap().len());
         found
     }
@@ -105,6 +107,10 @@ fn spoil(path: &Path, at: usize, bytes: usize) {
     fs::write(path, content).unwrap();
 }
 
+fn spoil_middle(path: &Path) {
+    spoil(path, fs::read(path).unwrap().len() / 2, 1);
+}
+
 fn records(engine: &RocksEngine) -> [Option<Bytes>; 3] {
     [(Family::Local, "identity"), (Family::Register, "vote"), (Family::Hints, "hint")]
         .map(|(family, key)| engine.get(family, key.as_bytes()).unwrap())
@@ -147,9 +153,7 @@ fn damage_that_a_compaction_finds_during_a_start_leads_to_a_salvage() {
 #[test]
 fn a_damaged_block_loses_only_its_own_rows() {
     let home = Home::filled();
-    let table = home.files("sst").pop().unwrap();
-    let middle = usize::try_from(fs::metadata(&table).unwrap().len()).unwrap() / 2;
-    spoil(&table, middle, 1);
+    spoil_middle(&home.files("sst").pop().unwrap());
     let engine = home.open();
     let met = engine.scan(Family::Rows, &KeyRange::all(), Order::Forward, &mut |_, _| {
         std::ops::ControlFlow::Continue(())
@@ -175,15 +179,13 @@ fn rows_that_reappear_beneath_damage_are_recorded_as_suspect() {
     let engine = home.open();
     // As the fourth file of level 0, the tombstones would start a compaction that removes them.
     engine.maintenance().compact(&KeyRange::all());
-    let mut batch = Batch::default();
-    (0..ROWS / 2).for_each(|number| batch.delete(Family::Rows, key(number)));
-    engine.commit(&batch, Durability::Synced).unwrap();
+    commit_synced(&engine, |batch| {
+        (0..ROWS / 2).for_each(|number| batch.delete(Family::Rows, key(number)));
+    });
     engine.flush().unwrap();
     assert_eq!(suspect_ranges::suspect_ranges(&engine), Ok(Vec::new()));
     drop(engine);
-    let removals = home.files("sst").into_iter().max().unwrap();
-    let middle = usize::try_from(fs::metadata(&removals).unwrap().len()).unwrap() / 2;
-    spoil(&removals, middle, 1);
+    spoil_middle(&home.files("sst").into_iter().max().unwrap());
     mark_damaged(&home.rows(), "a block is bad").unwrap();
     let engine = home.open();
     let risen: Vec<_> = rows(&engine).into_keys().filter(|number| *number < ROWS / 2).collect();
@@ -198,9 +200,7 @@ fn rows_that_reappear_beneath_damage_are_recorded_as_suspect() {
 #[test]
 fn an_interrupted_salvage_loses_no_further_rows() {
     let home = Home::filled();
-    let table = home.files("sst").pop().unwrap();
-    let middle = usize::try_from(fs::metadata(&table).unwrap().len()).unwrap() / 2;
-    spoil(&table, middle, 1);
+    spoil_middle(&home.files("sst").pop().unwrap());
     mark_damaged(&home.rows(), "a block is bad").unwrap();
     let salvaged = home.salvage().fill().unwrap();
     home.salvage().open_rest().unwrap();
@@ -226,15 +226,12 @@ fn several_damaged_blocks_lose_only_their_own_rows() {
 fn a_missing_manifest_loses_no_row() {
     for is_current in [true, false] {
         let home = Home::filled();
-        let names = fs::read_dir(home.rows()).unwrap().map(|entry| entry.unwrap().path());
-        let gone = if is_current { "CURRENT" } else { "MANIFEST" };
-        let is_gone =
-            |path: &PathBuf| path.file_name().unwrap().to_str().unwrap().starts_with(gone);
-        names.filter(is_gone).for_each(|path| fs::remove_file(path).unwrap());
+        let gone = if is_current { home.rows().join("CURRENT") } else { home.manifest() };
+        fs::remove_file(&gone).unwrap();
         let engine = home.open();
-        assert_eq!(engine.maintenance().recovery(), Recovery::Salvaged, "{gone}");
-        assert_eq!(rows(&engine).len(), ROWS as usize, "{gone}: tables and log");
-        assert!(records(&engine).iter().all(Option::is_some), "{gone}");
+        assert_eq!(engine.maintenance().recovery(), Recovery::Salvaged, "{gone:?}");
+        assert_eq!(rows(&engine).len(), ROWS as usize, "{gone:?}: tables and log");
+        assert!(records(&engine).iter().all(Option::is_some), "{gone:?}");
     }
 }
 
@@ -246,9 +243,7 @@ fn a_missing_manifest_loses_no_ingested_row_and_no_later_deletion() {
     let mut sorted = added.iter().map(|(key, value)| (key.as_slice(), value.as_slice()));
     let file = engine.write_sorted(Family::Rows, KeyRange::from(key(ROWS)), &mut sorted).unwrap();
     engine.ingest(&file).unwrap();
-    let mut batch = Batch::default();
-    batch.delete(Family::Rows, key(ROWS + 7));
-    engine.commit(&batch, Durability::Synced).unwrap();
+    commit_synced(&engine, |batch| batch.delete(Family::Rows, key(ROWS + 7)));
     drop(engine);
     fs::remove_file(home.manifest()).unwrap();
     let engine = home.open();
@@ -258,13 +253,9 @@ fn a_missing_manifest_loses_no_ingested_row_and_no_later_deletion() {
 
 #[test]
 fn a_missing_manifest_loses_no_row_of_a_store_without_sstables() {
-    let directory = tempfile::tempdir().unwrap();
-    let options = RocksOptions { reserve_bytes: 0, floor_bytes: 0, ..RocksOptions::default() };
-    let home = Home { directory, options };
+    let home = Home::empty();
     let engine = home.open();
-    let mut batch = Batch::default();
-    batch.put(Family::Rows, key(7), value(7));
-    engine.commit(&batch, Durability::Synced).unwrap();
+    commit_synced(&engine, |batch| batch.put(Family::Rows, key(7), value(7)));
     drop(engine);
     fs::write(home.rows().join("CURRENT"), "MANIFEST-999999\n").unwrap();
     let engine = home.open();
@@ -379,8 +370,7 @@ fn a_record_that_looks_recycled_is_repaired() {
         fs::write(&file, content).unwrap();
         let engine = home.open();
         assert_eq!(engine.maintenance().recovery(), Recovery::Whole, "log: {is_log}");
-        let rows = engine.rows(Family::Rows, &KeyRange::all(), Order::Forward, usize::MAX).unwrap();
-        assert_eq!(rows.len(), ROWS as usize);
+        assert_eq!(rows(&engine).len(), ROWS as usize);
         drop(engine);
         assert_eq!(home.names(), ["rows"]);
     }

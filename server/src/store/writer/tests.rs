@@ -1,18 +1,15 @@
 use uuid::Uuid;
 
 use super::*;
-use crate::store::engine::{Batch, Durability, Family};
+use crate::fixture::{commit_synced, open_store};
+use crate::store::OpenStore;
+use crate::store::engine::Family;
 use crate::store::simulated::MemoryDisk;
-use crate::store::{OpenStore, open_in_memory};
 
 const TICKET: Ticket = Ticket { notary: HostId(Uuid::from_bytes([0xaa; 16])), number: 9 };
 
 /// The store id and the writer id of [`stopped`].
 const FIRST: StoreId = StoreId(1);
-
-fn start(disk: &MemoryDisk, drawn: u128) -> OpenStore {
-    open_in_memory(disk, &mut || drawn).unwrap()
-}
 
 fn stop(mut opened: OpenStore) {
     opened.writer.note_deposit(TICKET);
@@ -22,7 +19,7 @@ fn stop(mut opened: OpenStore) {
 /// A disk whose first process has issued one epoch and stopped cleanly.
 fn stopped() -> MemoryDisk {
     let disk = MemoryDisk::new();
-    let mut opened = start(&disk, FIRST.0);
+    let mut opened = open_store(&disk, FIRST.0);
     assert_eq!(opened.writer.next_epoch(), 1);
     stop(opened);
     disk
@@ -36,7 +33,7 @@ fn confirmed_id(opened: &mut OpenStore) -> StoreId {
 fn approved_restarts_keep_the_id_and_continue_its_epochs() {
     let disk = stopped();
     for run in 2..=1_000_u64 {
-        let mut opened = start(&disk, run.into());
+        let mut opened = open_store(&disk, run.into());
         assert_eq!(opened.writer.unredeemed(), Some(TICKET));
         assert_eq!(opened.writer.id_for(opened.identity.store_identity()), FIRST);
         opened.writer.keep();
@@ -47,7 +44,7 @@ fn approved_restarts_keep_the_id_and_continue_its_epochs() {
 
 #[test]
 fn the_id_ends_if_the_store_is_confirmed_before_the_approval() {
-    let mut opened = start(&stopped(), 2);
+    let mut opened = open_store(&stopped(), 2);
     let id = confirmed_id(&mut opened);
     assert_ne!(id, FIRST);
     opened.writer.keep();
@@ -56,7 +53,7 @@ fn the_id_ends_if_the_store_is_confirmed_before_the_approval() {
 
 #[test]
 fn a_new_store_id_ends_an_approved_id() {
-    let mut opened = start(&stopped(), 2);
+    let mut opened = open_store(&stopped(), 2);
     opened.writer.keep();
     let store = StoreId(5 << 64);
     let renewed = StoreIdentity { store, ..opened.identity.store_identity() };
@@ -66,18 +63,16 @@ fn a_new_store_id_ends_an_approved_id() {
 #[test]
 fn the_id_ends_after_a_crash_an_unapproved_run_a_downgrade_or_damage() {
     let overwrite = |disk: &MemoryDisk, key: &'static str| {
-        let mut batch = Batch::default();
-        batch.put(Family::Local, key, vec![1]);
-        disk.open().commit(&batch, Durability::Synced).unwrap();
+        commit_synced(&disk.open(), |batch| batch.put(Family::Local, key, vec![1]));
     };
     let disks = [(); 4].map(|()| stopped());
-    start(&disks[0], 2).writer.keep();
+    open_store(&disks[0], 2).writer.keep();
     disks[0].crash(0);
-    stop(start(&disks[1], 2));
+    stop(open_store(&disks[1], 2));
     overwrite(&disks[2], "in-use");
     overwrite(&disks[3], "stopped/1");
     for disk in &disks {
-        let writer = start(disk, 3).writer;
+        let writer = open_store(disk, 3).writer;
         assert_eq!((writer.unredeemed(), writer.id()), (None, StoreId(3)));
     }
 }

@@ -11,32 +11,32 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use api::{Round, RoundRequest};
 use bytes::Bytes;
-use repair::cells::{Expiry, Row, WriteStamp};
+use repair::cells::Expiry;
 use repair::changes::Cause;
 use repair::compare::{Header, Mode, Request};
-use repair::version::{Change as RowChange, Columns, SiblingLimits, VersionVector, Write};
+use repair::version::{Change as RowChange, Columns, Write};
 use ring::register::ChangeId;
-use ring::{HostId, StoreId, Strategy, Token};
-use schema::testing::{founded, keyspace, member};
+use ring::{HostId, StoreId, Token};
+use schema::testing::member;
 use schema::{
-    ClusterMetadata, Conflict, KeyRange, MetadataChange, Order, ReplicaMutation, RowKey, Snapshot,
-    TableEpoch,
+    ClusterMetadata, Conflict, KeyRange, Order, ReplicaMutation, RowKey, Snapshot, TableEpoch,
 };
 
 use super::session::SessionFailure;
 use super::*;
 use crate::clock::SystemClock;
 use crate::cluster::Feature;
-use crate::network::TcpNetwork;
+use crate::fixture::{
+    bind_listener, cell_bytes, cluster_of, create_table_with, metadata_of, open_counting, peers_of,
+    running_replica,
+};
 use crate::peer::tests::FixedHello;
 use crate::peer::{
-    Body, Handler, Handshake, Hello, Listener, PeerAnswer, PeerRequest, Pool, PoolOptions,
-    ReceivedRequest, Refusal, RowList,
+    Body, Handler, Hello, Listener, PeerAnswer, PeerRequest, ReceivedRequest, Refusal, RowList,
 };
-use crate::replica::{DigestOptions, Missed, StandInQuota};
-use crate::store::commit::{CommitHandle, QueueLimits, queue};
+use crate::replica::{DigestOptions, Missed};
+use crate::store::commit::CommitHandle;
 use crate::store::engine::{Batch, Durability, Engine, Family};
-use crate::store::open_in_memory;
 use crate::store::records::suspect_ranges;
 use crate::store::simulated::MemoryDisk;
 
@@ -101,83 +101,46 @@ struct Node {
 struct PendingNode {
     listener: Listener,
     commits: CommitHandle,
-    engine: Arc<dyn Engine>,
+    replica: Replica,
     address: SocketAddr,
     datacenter: &'static str,
     piece_rows: Option<usize>,
 }
 
-#[expect(clippy::disallowed_methods, reason = "the commit loops of the test")]
 async fn unborn(number: u128) -> PendingNode {
-    let mut drawn = number << 64;
-    let opened = open_in_memory(&MemoryDisk::new(), &mut || {
-        drawn += 1;
-        drawn
-    });
-    let opened = opened.unwrap();
-    let engine = Arc::clone(&opened.engine);
-    let (handle, commit_loop) = queue(opened, QueueLimits::default(), Faults::NONE).unwrap();
-    tokio::spawn(commit_loop.run());
-    let listener =
-        Listener::bind(&TcpNetwork::default(), ([127, 0, 0, 1], 0).into(), 16 << 20).await.unwrap();
-    let address = listener.address().unwrap();
-    PendingNode { listener, commits: handle, engine, address, datacenter: "dc1", piece_rows: None }
+    let replica = running_replica(open_counting(&MemoryDisk::new(), number << 64));
+    let commits = replica.commits().clone();
+    let (listener, address) = bind_listener(16 << 20).await;
+    PendingNode { listener, commits, replica, address, datacenter: "dc1", piece_rows: None }
 }
 
 /// Builds metadata for `nodes` with a table `app.t` at replication factor 3.
 fn metadata(nodes: &[PendingNode], conflict: Conflict) -> ClusterMetadata {
-    let mut value = founded(1);
     let members = nodes.iter().map(|node| {
         let store_identity = node.commits.store_identity();
         let (host, store, internode) = (store_identity.host, store_identity.store, node.address);
         schema::Member { host, store, internode, datacenter: node.datacenter.into(), ..member(1) }
     });
     let members: Vec<_> = members.collect();
-    value.members = vec![members[0].clone()];
-    for owners in &mut value.layouts[0].owners {
-        owners.hosts.fill(members[0].host);
-    }
-    let keyspace = keyspace("app", Strategy::Simple { replication_factor: 3 });
-    let table = schema::testing::create_table(false);
-    let MetadataChange::CreateTable { mut spec, default_conflict, if_not_exists } = table else {
-        unreachable!("it creates a table")
-    };
-    spec.conflict = Some(conflict);
-    let joins = members[1..].iter().cloned().map(MetadataChange::Join);
-    let defined = [
-        MetadataChange::CreateKeyspace { keyspace, if_not_exists },
-        MetadataChange::CreateTable { spec, default_conflict, if_not_exists },
-    ];
-    joins.chain(defined).fold(value, |value, change| {
-        change.apply(&value, ChangeId(u128::from(value.epoch) + 50)).unwrap()
-    })
+    metadata_of(&members, &[create_table_with(|spec| spec.conflict = Some(conflict))])
 }
 
 #[expect(clippy::disallowed_methods, reason = "the listeners of the test")]
 fn born(unborn: PendingNode, value: &ClusterMetadata) -> Node {
-    let PendingNode { listener, commits, engine, address, piece_rows, .. } = unborn;
+    let PendingNode { listener, commits, replica, address, piece_rows, .. } = unborn;
+    let engine = Arc::clone(replica.engine());
     let store_identity = commits.store_identity();
-    let cluster = Arc::new(Cluster::new(store_identity.host));
-    cluster.install(Snapshot::new(value.clone()).unwrap());
+    let cluster = cluster_of(store_identity.host, value.clone());
     cluster.set_alive(value.members.iter().map(|member| member.host).collect());
     for member in &value.members {
         cluster.note_features(member.host, [Feature::PieceTrees].into_iter().collect());
     }
     let clock: Arc<dyn Clock> = Arc::new(SystemClock);
-    let pool_options = PoolOptions {
-        connect_timeout: Duration::from_secs(20),
-        frame_bytes_max: 16 << 20,
-        queue_max: 1_000,
-        check_interval: Duration::from_millis(500),
-        clock: Arc::clone(&clock),
-        network: Arc::new(TcpNetwork::default()),
-    };
     let local = Arc::new(FixedHello(store_identity.host, store_identity.store, address));
-    let pool = Arc::new(Pool::new(Arc::clone(&local) as Arc<dyn Handshake>, pool_options));
-    let peers = Peers { cluster: cluster.clone(), pool: pool.clone(), clock: clock.clone() };
-    let metadata_cache = Arc::new(MetadataCache::new(peers, commits.clone(), Random::seeded(1)));
+    let peers = peers_of(&cluster, store_identity.store, address);
+    let metadata_cache =
+        Arc::new(MetadataCache::new(peers.clone(), commits.clone(), Random::seeded(1)));
     let fence = Arc::new(Fence::load(engine.as_ref(), commits.clone()).unwrap());
-    let replica = Replica::new(Arc::clone(&engine), commits.clone(), StandInQuota::up_to(1 << 20));
     let replica = replica.behind(Arc::clone(&fence)).in_pieces_of(piece_rows);
     let digests = Arc::new(Digests::new(
         Arc::clone(&engine),
@@ -187,7 +150,7 @@ fn born(unborn: PendingNode, value: &ClusterMetadata) -> Node {
     ));
     let service = Arc::new(AntiEntropy::new(AntiEntropyParts {
         serial: None,
-        peers: Peers { cluster: Arc::clone(&cluster), pool, clock: Arc::clone(&clock) },
+        peers,
         cluster,
         metadata_cache,
         replica: Arc::new(replica),
@@ -239,16 +202,15 @@ async fn cluster(count: u128, conflict: Conflict) -> Vec<Node> {
     nodes
 }
 
+async fn write_to_all(nodes: &[Node], numbers: std::ops::Range<u64>, timestamp: i64) {
+    for node in nodes {
+        node.write(numbers.clone(), timestamp).await;
+    }
+}
+
 fn key(number: u64) -> RowKey {
     let key = number.to_be_bytes();
     RowKey::new(TABLE_EPOCH, Token::of_key(&key), &key, &[])
-}
-
-fn cells(timestamp: i64, value: &'static str) -> Bytes {
-    let mut row = Row::default();
-    let stamp = WriteStamp { timestamp, operation: 1 };
-    row.set(1, stamp, Expiry::Never, Some(Bytes::from_static(value.as_bytes())));
-    row.encode().into()
 }
 
 impl Node {
@@ -258,21 +220,19 @@ impl Node {
 
     /// Writes an LWW row with `timestamp` under each key.
     async fn write(&self, numbers: impl IntoIterator<Item = u64>, timestamp: i64) {
-        let row = |number| (key(number).into(), cells(timestamp, "value"));
-        self.service
-            .replica
-            .apply(numbers.into_iter().map(row).collect(), Cause::Write, &Missed::new())
-            .await
-            .unwrap();
+        let row = |number| (key(number).into(), cell_bytes(1, timestamp, "value"));
+        let rows = numbers.into_iter().map(row).collect();
+        self.service.replica.apply(rows, Cause::Write, &[]).await.unwrap();
     }
 
-    /// Writes a row of a siblings table, stamped by this node.
-    async fn stamp(&self, number: u64, write_time: i64) {
-        let change = RowChange::Insert { columns: Columns::default(), marker: Expiry::Never };
-        let (context, limits) = (VersionVector::default(), SiblingLimits::default());
-        let write = Write { context, spared: Vec::new(), change, now: 0, write_time, limits };
-        let stamp = ReplicaMutation::Versioned { key: key(number), write };
-        self.service.replica.write(vec![stamp], &Missed::new()).await.unwrap();
+    /// Writes rows of a siblings table, stamped by this node.
+    async fn stamp(&self, numbers: impl IntoIterator<Item = u64>, write_time: i64) {
+        for number in numbers {
+            let change = RowChange::Insert { columns: Columns::default(), marker: Expiry::Never };
+            let write = Write::blind(change, write_time);
+            let stamp = ReplicaMutation::Versioned { key: key(number), write };
+            self.service.replica.write(vec![stamp], &Missed::new()).await.unwrap();
+        }
     }
 
     /// Writes or deletes rows directly in the engine, bypassing the commit loop and its marks.
@@ -332,8 +292,7 @@ impl Node {
 #[tokio::test]
 async fn two_replicas_converge_in_one_session_and_the_next_finds_no_differences() {
     let nodes = cluster(2, Conflict::Lww).await;
-    nodes[0].write(0..300, 1).await;
-    nodes[1].write(0..300, 1).await;
+    write_to_all(&nodes, 0..300, 1).await;
     nodes[0].write([3, 400], 2).await;
     nodes[1].write([5, 500, 501], 2).await;
     let outcome = nodes[0].run_session(&nodes[1], Mode::Repair).await;
@@ -351,9 +310,7 @@ async fn two_replicas_converge_in_one_session_and_the_next_finds_no_differences(
 #[tokio::test]
 async fn rows_that_vanish_without_a_write_are_found_by_a_round_that_reads_the_disk() {
     let nodes = cluster(3, Conflict::Lww).await;
-    for node in &nodes {
-        node.write(0..2_000, 1).await;
-    }
+    write_to_all(&nodes, 0..2_000, 1).await;
     nodes[0].round().await;
     nodes[1].behind_its_back((0..2_000).step_by(20), None);
     nodes[0].round().await;
@@ -373,19 +330,11 @@ async fn rows_that_vanish_without_a_write_are_found_by_a_round_that_reads_the_di
 
 #[tokio::test]
 async fn rows_larger_than_a_frame_are_repaired_in_both_directions() {
-    let long = |column| {
-        let mut row = Row::default();
-        let stamp = WriteStamp { timestamp: 1, operation: 1 };
-        row.set(column, stamp, Expiry::Never, Some(vec![7; 10 << 20].into()));
-        Bytes::from(row.encode())
-    };
     let nodes = cluster(2, Conflict::Lww).await;
-    for node in &nodes {
-        node.write(0..10, 1).await;
-    }
+    write_to_all(&nodes, 0..10, 1).await;
     for (number, node) in (5..).zip(&nodes) {
         for column in 1..=2 {
-            let row = (key(number).into(), long(column));
+            let row = (key(number).into(), cell_bytes(column, 1, vec![7; 10 << 20]));
             node.service.replica.apply(vec![row], Cause::Write, &Missed::new()).await.unwrap();
         }
     }
@@ -402,9 +351,7 @@ async fn rows_larger_than_a_frame_are_repaired_in_both_directions() {
 #[tokio::test]
 async fn entries_of_fresh_epochs_reach_all_replicas_within_one_round() {
     let nodes = cluster(3, Conflict::Siblings).await;
-    for number in 0..60 {
-        nodes[1].stamp(number, 0).await;
-    }
+    nodes[1].stamp(0..60, 0).await;
     let round = nodes[0].asked_round(false).await;
     assert_eq!(round.differences, 120, "all 60 rows differ with each of two peers: {round:?}");
     assert!(nodes[0].rows() == nodes[1].rows() && nodes[1].rows() == nodes[2].rows());
@@ -423,9 +370,7 @@ async fn unreadable_rows_are_counted_and_repaired() {
         if conflict == Conflict::Lww {
             nodes[0].write(0..50, 1).await;
         } else {
-            for number in 0..50 {
-                nodes[0].stamp(number, 0).await;
-            }
+            nodes[0].stamp(0..50, 0).await;
         }
         nodes[0].run_session(&nodes[1], Mode::Repair).await;
         assert_eq!(nodes[0].rows(), nodes[1].rows());
@@ -614,9 +559,7 @@ async fn lost_hints_of_stand_in_rows_are_restored_before_the_fence_is_lowered() 
 async fn resurrected_rows_are_removed_before_the_fence_is_lowered() {
     let nodes = cluster(3, Conflict::Siblings).await;
     let (found, purged, unspread) = (0..30, 10..20, 30);
-    for number in found.clone() {
-        nodes[0].stamp(number, 1).await;
-    }
+    nodes[0].stamp(found.clone(), 1).await;
     for node in nodes.iter().chain(&nodes) {
         node.round().await;
     }
@@ -627,7 +570,7 @@ async fn resurrected_rows_are_removed_before_the_fence_is_lowered() {
     for node in old {
         node.behind_its_back(purged.clone(), None);
     }
-    new.stamp(unspread, new.service.clock.wall_us()).await;
+    new.stamp([unspread], new.service.clock.wall_us()).await;
     new.commits.renew(StoreId(4_711)).await.unwrap();
     register(&nodes, new);
     assert!(Recovery::new(&new.service).attempt().await);
@@ -648,7 +591,7 @@ async fn a_repair_by_a_clock_that_is_ahead_does_not_make_a_later_row_count_as_pu
     ahead.service.cluster.note_clock_bound(damaged.commits.store_identity().store, true_us);
     let outcome = ahead.run_session(damaged, Mode::Repair).await;
     ahead.service.note(&ahead.share(damaged), &outcome);
-    damaged.stamp(1, true_us + 1).await;
+    damaged.stamp([1], true_us + 1).await;
     damaged.commits.renew(StoreId(4_711)).await.unwrap();
     register(&nodes, damaged);
     assert!(Recovery::new(&damaged.service).attempt().await);

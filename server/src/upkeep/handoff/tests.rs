@@ -5,19 +5,20 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use repair::hint::Hint;
 use ring::Token;
-use schema::testing::{after, create_keyspace, create_table, formed};
+use schema::testing::{after, formed};
 use schema::{KeyRange, Order, RowKey, Snapshot};
 
 use super::batch::{Batch, Receiver, Sender};
 use super::*;
+use crate::fixture::{cell_row, commit_synced, with_table};
 use crate::peer::RowList;
 use crate::replica::DeliveredHint;
 use crate::store::engine::{Batch as Changes, Durability, Engine, Family};
-use crate::store::simulated::MemoryDisk;
+use crate::store::simulated::{MemoryDisk, MemoryEngine};
 
 /// A three-node cluster with one table at replication factor 2.
 fn snapshot() -> Snapshot {
-    Snapshot::new(after(formed(), &[create_keyspace("app", 2), create_table(false)])).unwrap()
+    Snapshot::new(with_table(2)).unwrap()
 }
 
 fn row(snapshot: &Snapshot, token: i64) -> RowKey {
@@ -43,7 +44,7 @@ fn hinted(
     snapshot: &Snapshot,
     host: HostId,
     rows: &[RowKey],
-) -> (impl Engine + use<>, Vec<(Bytes, Bytes)>) {
+) -> (MemoryEngine, Vec<(Bytes, Bytes)>) {
     let engine = MemoryDisk::new().open();
     let mut changes = Changes::default();
     let gone = row(snapshot, i64::MAX);
@@ -57,6 +58,14 @@ fn hinted(
     engine.commit(&changes, Durability::Synced).unwrap();
     let hints = engine.rows(Family::Hints, &KeyRange::all(), Order::Forward, 99).unwrap();
     (engine, hints)
+}
+
+/// Returns a snapshot, a row, and the row's two replicas.
+fn placed_row() -> (Snapshot, RowKey, [HostId; 2]) {
+    let snapshot = snapshot();
+    let row = row(&snapshot, 7);
+    let owners = owners(&snapshot, &row).try_into().unwrap();
+    (snapshot, row, owners)
 }
 
 fn sent_to(batch: &Batch) -> BTreeSet<HostId> {
@@ -75,9 +84,7 @@ fn plain(hosts: &[HostId]) -> Vec<Receiver> {
 
 #[test]
 fn an_owner_sends_the_row_to_the_hint_target_and_keeps_its_copy() {
-    let snapshot = snapshot();
-    let row = row(&snapshot, 7);
-    let [me, other] = owners(&snapshot, &row)[..] else { panic!("two replicas") };
+    let (snapshot, row, [me, other]) = placed_row();
     let (engine, hints) = hinted(&snapshot, other, &[row]);
     let batch = Batch::read(&engine, &snapshot, stays(me), other, &hints).unwrap();
     assert_eq!(sent_to(&batch), BTreeSet::from([other]));
@@ -90,9 +97,8 @@ fn an_owner_sends_the_row_to_the_hint_target_and_keeps_its_copy() {
 
 #[test]
 fn a_stand_in_sends_to_all_owners_and_deletes_the_row_only_when_all_have_it() {
-    let snapshot = snapshot();
-    let row = row(&snapshot, 7);
-    let (me, both) = (outsider(&snapshot, &row), owners(&snapshot, &row));
+    let (snapshot, row, both) = placed_row();
+    let me = outsider(&snapshot, &row);
     let (engine, hints) = hinted(&snapshot, both[0], &[row]);
     let batch = Batch::read(&engine, &snapshot, stays(me), both[0], &hints).unwrap();
     assert_eq!(sent_to(&batch), both.iter().copied().collect());
@@ -107,10 +113,8 @@ fn a_stand_in_sends_to_all_owners_and_deletes_the_row_only_when_all_have_it() {
 
 #[test]
 fn a_row_hinted_for_a_former_owner_goes_to_the_current_owners() {
-    let snapshot = snapshot();
-    let row = row(&snapshot, 7);
+    let (snapshot, row, [me, other]) = placed_row();
     let gone = HostId(uuid::Uuid::from_u128(99));
-    let [me, other] = owners(&snapshot, &row)[..] else { panic!("two replicas") };
     let (engine, hints) = hinted(&snapshot, gone, &[row]);
     let batch = Batch::read(&engine, &snapshot, stays(me), gone, &hints).unwrap();
     assert_eq!(sent_to(&batch), BTreeSet::from([other]));
@@ -118,9 +122,7 @@ fn a_row_hinted_for_a_former_owner_goes_to_the_current_owners() {
 
 #[test]
 fn a_leaving_node_passes_hints_for_down_nodes_to_a_live_replica() {
-    let snapshot = snapshot();
-    let row = row(&snapshot, 7);
-    let [one, dead] = owners(&snapshot, &row)[..] else { panic!("two replicas") };
+    let (snapshot, row, [one, dead]) = placed_row();
     let me = outsider(&snapshot, &row);
     let (engine, hints) = hinted(&snapshot, dead, &[row]);
     let read = |alive: &[HostId]| {
@@ -143,17 +145,15 @@ fn a_leaving_node_passes_hints_for_down_nodes_to_a_live_replica() {
 }
 
 #[test]
-fn hints_of_a_dropped_table_are_deleted_without_delivery() {
-    let snapshot = snapshot();
-    let row = row(&snapshot, 7);
-    let [me, other] = owners(&snapshot, &row)[..] else { panic!("two replicas") };
+fn hints_of_a_dropped_table_are_deleted_and_those_of_a_table_that_is_not_known_yet_wait() {
+    let (snapshot, row, [me, other]) = placed_row();
     let (engine, hints) = hinted(&snapshot, other, &[row]);
-    let drop = schema::testing::drop_table(false);
-    let dropped = drop.apply(&snapshot.value, ring::register::ChangeId(9)).unwrap();
-    let dropped = Snapshot::new(dropped).unwrap();
-    let batch = Batch::read(&engine, &dropped, stays(me), other, &hints).unwrap();
-    assert_eq!(sent_to(&batch), BTreeSet::new());
-    assert_eq!(batch.delivered_to(&[]).len(), 2);
+    let dropped = after(with_table(2), &[schema::testing::drop_table(false)]);
+    for (value, deleted) in [(dropped, 2), (formed(), 0)] {
+        let snapshot = Snapshot::new(value).unwrap();
+        let batch = Batch::read(&engine, &snapshot, stays(me), other, &hints).unwrap();
+        assert_eq!((sent_to(&batch).len(), batch.delivered_to(&[]).len()), (0, deleted));
+    }
 }
 
 #[test]
@@ -161,21 +161,12 @@ fn a_batch_ends_at_its_byte_limit_and_oversized_rows_are_split() {
     let snapshot = snapshot();
     let rows: Vec<_> = (0..3).map(|token| row(&snapshot, token)).collect();
     let (me, both) = (outsider(&snapshot, &rows[0]), owners(&snapshot, &rows[0]));
-    let (engine, _) = hinted(&snapshot, both[0], &[]);
+    let (engine, hints) = hinted(&snapshot, both[0], &rows);
     let mut value = repair::cells::Row::default();
-    let stamp = repair::cells::WriteStamp { timestamp: 1, operation: 1 };
-    for column in 0..3 {
-        let never = repair::cells::Expiry::Never;
-        value.set(column, stamp, never, Some(vec![7; 250 << 10].into()));
+    (0..3).for_each(|column| value.merge(&cell_row(column, 1, vec![7; 250 << 10])));
+    for row in rows {
+        commit_synced(&engine, |batch| batch.put(Family::Rows, row, value.encode()));
     }
-    let mut changes = Changes::default();
-    for (row, sequence) in rows.iter().zip(1..) {
-        changes.put(Family::Rows, row.as_bytes().clone(), value.encode());
-        let hint = Hint { host: both[0], row: row.as_ref(), sequence };
-        changes.put(Family::Hints, hint.key(), hint.value().to_vec());
-    }
-    engine.commit(&changes, Durability::Synced).unwrap();
-    let hints = engine.rows(Family::Hints, &KeyRange::all(), Order::Forward, 99).unwrap();
     let batch = Batch::read(&engine, &snapshot, stays(me), both[0], &hints).unwrap();
     assert_eq!(batch.hints(), 2, "the third one waits");
     let sender = Sender { takes_large: false, ..stays(me) };
@@ -190,15 +181,4 @@ fn a_batch_ends_at_its_byte_limit_and_oversized_rows_are_split() {
             assert_eq!(rows.count(), 2 * pieces);
         }
     }
-}
-
-#[test]
-fn rows_of_a_table_that_is_not_known_yet_are_left_for_later() {
-    let newer = snapshot();
-    let row = row(&newer, 7);
-    let [me, other] = owners(&newer, &row)[..] else { panic!("two replicas") };
-    let (engine, hints) = hinted(&newer, other, &[row]);
-    let older = Snapshot::new(formed()).unwrap();
-    let batch = Batch::read(&engine, &older, stays(me), other, &hints).unwrap();
-    assert_eq!((sent_to(&batch).len(), batch.delivered_to(&[]).len()), (0, 0));
 }

@@ -207,8 +207,8 @@ mod tests {
 
     use super::*;
     use crate::clock::Random;
+    use crate::fixture::open_rocks;
     use crate::store::engine::{Batch, Durability};
-    use crate::store::rocks::{RocksEngine, RocksOptions};
 
     const ROWS: u32 = 2_000;
 
@@ -220,8 +220,7 @@ mod tests {
     /// Stores 8 MiB of rows, purges every `step`-th of them as a tombstone of a few bytes, and runs
     /// the job. Returns the size of the rows on disk in MiB, and the number of waiting regions.
     fn after_purging_every(step: usize) -> (u64, usize) {
-        let directory = tempfile::tempdir().unwrap();
-        let engine = RocksEngine::open(directory.path(), RocksOptions::default()).unwrap();
+        let (_folder, engine) = open_rocks();
         let (random, garbage) = (Random::seeded(1), Garbage::default());
         let (mut written, mut purged) = (Batch::default(), Batch::default());
         for number in 0..ROWS {
@@ -261,12 +260,8 @@ mod tests {
     }
 
     #[test]
-    fn purged_rows_give_their_space_back() {
+    fn purged_rows_give_their_space_back_but_a_few_do_not_rewrite_the_table() {
         assert_eq!(after_purging_every(1), (0, 0));
-    }
-
-    #[test]
-    fn a_few_purged_rows_do_not_rewrite_the_table() {
         let (mib, waiting) = after_purging_every(50);
         assert!(mib == 8 && waiting > 30, "{mib} MiB, {waiting} regions");
     }

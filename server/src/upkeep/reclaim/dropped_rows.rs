@@ -94,22 +94,17 @@ fn sweep(engine: &dyn Engine, snapshot: &Snapshot) -> Result<Vec<TableEpoch>, En
 #[cfg(test)]
 mod tests {
     use ring::register::ChangeId;
-    use schema::testing::{after, create_keyspace, create_table, drop_table, formed};
-    use schema::{ClusterMetadata, KeyRange, MetadataChange};
+    use schema::testing::{after, create_table, drop_table};
+    use schema::{ClusterMetadata, KeyRange};
 
     use super::*;
+    use crate::fixture::{cluster_of, truncate_table, with_table};
     use crate::store::engine::{Batch, Durability};
     use crate::store::simulated::MemoryDisk;
 
-    fn truncate() -> MetadataChange {
-        MetadataChange::Truncate { keyspace: "app".to_owned(), name: "t".to_owned() }
-    }
-
     /// Table 0 was dropped, and table 1 is at table epoch 1.
     fn value() -> ClusterMetadata {
-        let create = create_keyspace("app", 3);
-        let twice = [create_table(false), drop_table(false), create_table(false), truncate()];
-        after(formed(), &[&[create], &twice[..]].concat())
+        after(with_table(3), &[drop_table(false), create_table(false), truncate_table()])
     }
 
     fn put(engine: &dyn Engine, table: u32, epoch: u32) {
@@ -154,7 +149,7 @@ mod tests {
         let before = Snapshot::new(value()).unwrap();
         put(&engine, 1, 1);
         assert_eq!(sweep(&engine, &before), Ok(Vec::new()));
-        let after = truncate().apply(&before.value, ChangeId(9)).unwrap();
+        let after = truncate_table().apply(&before.value, ChangeId(9)).unwrap();
         let after = Snapshot::new(after).unwrap();
         for _ in 0..2 {
             assert_eq!(sweep(&engine, &after).unwrap().len(), 1);
@@ -167,9 +162,8 @@ mod tests {
     async fn newer_metadata_starts_a_round_immediately() {
         let engine: Arc<dyn Engine> = Arc::new(MemoryDisk::new().open());
         put(engine.as_ref(), 1, 1);
-        let cluster = Arc::new(Cluster::new(ring::HostId(uuid::Uuid::from_u128(1))));
         let value = value();
-        cluster.install(Snapshot::new(value.clone()).unwrap());
+        let cluster = cluster_of(schema::testing::host(1), value.clone());
         let worker = DroppedRows {
             cluster: Arc::clone(&cluster),
             engine: Arc::clone(&engine),
@@ -182,7 +176,7 @@ mod tests {
                 [(1, 1)],
                 "a round keeps the current table epoch"
             );
-            let truncated = truncate().apply(&value, ChangeId(9)).unwrap();
+            let truncated = truncate_table().apply(&value, ChangeId(9)).unwrap();
             cluster.install(Snapshot::new(truncated).unwrap());
             while !table_epochs(engine.as_ref()).is_empty() {
                 tokio::task::yield_now().await;

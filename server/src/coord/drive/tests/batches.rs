@@ -55,8 +55,7 @@ async fn a_replay_adds_no_sibling_and_resurrects_no_deleted_row() {
 
 #[tokio::test]
 async fn concurrent_batches_leave_siblings_that_a_batch_with_their_context_resolves() {
-    let restarted = Restarted::with_peers([true, true], 1).await;
-    restarted.commits.confirm().await.unwrap();
+    let restarted = Restarted::confirmed(1).await;
     let both = [restarted.stamped().await, restarted.stamped().await];
     for batch in &both {
         restarted.coordinator.logged_batches().write_rows(&batch.writes[0]).await.unwrap();
@@ -94,25 +93,20 @@ async fn a_log_holder_replays_a_batch_and_deletes_its_log() {
 
 #[tokio::test]
 async fn a_batch_that_cannot_be_logged_writes_nothing() {
-    let restarted = Restarted::with_peers([true, true], 1).await;
-    let write = || restarted.write_logged();
-    for peer in &restarted.peers {
-        peer.refusal.set(Refusal::NoSpace).unwrap();
+    for (refusal, error) in [
+        (Refusal::NoSpace, BatchError::NotLogged { needed: 2 }),
+        // A peer may have stored the log, so the outcome is unknown.
+        (Refusal::StoreFailed, BatchError::InDoubt { needed: 2 }),
+    ] {
+        let restarted = Restarted::with_peers([true, true], 1).await;
+        for peer in &restarted.peers {
+            peer.refusal.set(refusal.clone()).unwrap();
+        }
+        assert_eq!(restarted.write_logged().await, Err(error));
+        assert_eq!((restarted.fetch(&[]), restarted.sent_to_peers()), (None, 0));
+        let is_withdrawn = restarted.coordinator.replica.batch_log().is_empty();
+        assert!(is_withdrawn || refusal != Refusal::NoSpace, "the local copy is withdrawn");
     }
-    assert_eq!(write().await, Err(BatchError::NotLogged { needed: 2 }));
-    assert_eq!((restarted.fetch(&[]), restarted.sent_to_peers()), (None, 0));
-    assert!(restarted.coordinator.replica.batch_log().is_empty(), "the local copy is withdrawn");
-}
-
-#[tokio::test]
-async fn a_log_that_a_peer_may_have_stored_leaves_the_outcome_unknown() {
-    let restarted = Restarted::with_peers([true, true], 1).await;
-    for peer in &restarted.peers {
-        peer.refusal.set(Refusal::StoreFailed).unwrap();
-    }
-    let written = restarted.write_logged().await;
-    assert_eq!(written, Err(BatchError::InDoubt { needed: 2 }));
-    assert_eq!((restarted.fetch(&[]), restarted.sent_to_peers()), (None, 0));
 }
 
 #[tokio::test]

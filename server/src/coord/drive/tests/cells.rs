@@ -1,26 +1,22 @@
 //! Tests of LWW writes, and of requests whose replicas have newer metadata.
 
 use repair::cells::RowPart;
-use repair::cells::{Row, WriteStamp};
 
 use super::*;
+use crate::fixture::inserted_row;
+
+fn operand() -> Bytes {
+    inserted_row(5).encode().into()
+}
 
 impl Restarted {
     fn cells_key(&self) -> RowKey {
-        let table_epoch = TableEpoch { table: self.cells.id.0, epoch: self.cells.epoch };
-        RowKey::new(table_epoch, Token::new(0), b"k", b"c")
+        RowKey::new(self.cells.table_epoch(), Token::new(0), b"k", b"c")
     }
 
-    fn operand() -> Bytes {
-        let mut row = Row::default();
-        row.mark(WriteStamp { timestamp: 5, operation: 1 }, Expiry::Never);
-        row.encode().into()
-    }
-
-    fn cells_write(&self, level: Consistency) -> PartitionWrite {
-        let (table, key) = (Arc::clone(&self.cells), self.cells_key());
-        let changes = vec![RowChange::cells(table, key, Self::operand())];
-        PartitionWrite::new(Token::new(0), changes, level)
+    async fn write_cells(&self, level: Consistency) -> Result<WriteResult, WriteError> {
+        let changes = vec![RowChange::cells(Arc::clone(&self.cells), self.cells_key(), operand())];
+        self.coordinator.write(PartitionWrite::new(Token::new(0), changes, level)).await
     }
 
     fn cells_here(&self) -> Option<RowCopy> {
@@ -45,9 +41,7 @@ impl Restarted {
             peer.metadata.set(value.encode()).unwrap();
         }
     }
-}
 
-impl Restarted {
     /// Gives both peers a newer metadata epoch, and returns it. They still serve requests. If
     /// `has_moved` is set, the replica sets have changed in that epoch.
     pub(super) fn go_ahead_at_the_peers(&self, has_moved: bool) -> u64 {
@@ -73,15 +67,15 @@ fn taken_by(replicas: u32) -> WriteResult {
 async fn cells_go_to_every_replica_without_a_read_or_a_stamp() {
     // This store may not mint dots yet, but cells need none.
     let restarted = Restarted::with_peers([true, true], 1).await;
-    let written = restarted.coordinator.write(restarted.cells_write(Consistency::All)).await;
+    let written = restarted.write_cells(Consistency::All).await;
     assert_eq!(written, Ok(taken_by(3)));
-    let row = (Bytes::from(restarted.cells_key()), Restarted::operand());
+    let row = (Bytes::from(restarted.cells_key()), operand());
     for peer in &restarted.peers {
         assert_eq!(*peer.applied.lock(), [vec![row.clone()]]);
         assert_eq!(peer.reads.load(Ordering::Relaxed), 0);
         assert_eq!(peer.writes.load(Ordering::Relaxed), 0, "nothing is forwarded");
     }
-    let here = RowCopy::decode(Conflict::Lww, &Restarted::operand()).unwrap();
+    let here = RowCopy::decode(Conflict::Lww, &operand()).unwrap();
     assert_eq!(restarted.cells_here(), Some(here));
 }
 
@@ -90,7 +84,7 @@ async fn cells_are_not_sent_if_too_few_replicas_are_live() {
     let restarted = Restarted::with_peers([true, true], 1).await;
     restarted.coordinator.cluster.set_alive(BTreeSet::from([host(2)]));
     let level = Consistency::All;
-    let outcome = restarted.coordinator.write(restarted.cells_write(level)).await;
+    let outcome = restarted.write_cells(level).await;
     assert_eq!(outcome, Err(WriteError::Unavailable { level, required: 3, alive: 2 }));
     assert_eq!((restarted.sent(), restarted.cells_here()), ([0, 0], None));
 }
@@ -100,18 +94,15 @@ async fn too_few_acknowledgements_of_cells_are_a_timeout_with_the_counts() {
     let restarted = Restarted::with_peers([true, true], 1).await;
     restarted.peers[0].refusal.set(Refusal::StoreFailed).unwrap();
     let level = Consistency::All;
-    let outcome = restarted.coordinator.write(restarted.cells_write(level)).await;
+    let outcome = restarted.write_cells(level).await;
     assert_eq!(outcome, Err(WriteError::Timeout { level, received: 2, required: 3 }));
-    assert_eq!(
-        restarted.coordinator.write(restarted.cells_write(Consistency::Quorum)).await,
-        Ok(taken_by(2))
-    );
+    assert_eq!(restarted.write_cells(Consistency::Quorum).await, Ok(taken_by(2)));
 }
 
 #[tokio::test]
 async fn cells_reach_the_remaining_replicas_after_the_answer() {
     let restarted = Restarted::on_a_hanging_disk([true, true], 1).await;
-    let written = restarted.coordinator.write(restarted.cells_write(Consistency::One)).await;
+    let written = restarted.write_cells(Consistency::One).await;
     assert_eq!(written, Ok(taken_by(1)), "one peer has acknowledged");
     for peer in &restarted.peers {
         tokio::time::timeout(WAIT, peer.was_sent.notified()).await.expect("the cells are sent");
@@ -130,7 +121,7 @@ async fn a_write_to_an_ended_table_epoch_is_outdated() {
     let restarted = Restarted::with_peers([true, true], 1).await;
     restarted.drop_tables_at_the_peers();
     let level = Consistency::Quorum;
-    let outcome = restarted.coordinator.write(restarted.cells_write(level)).await;
+    let outcome = restarted.write_cells(level).await;
     assert_eq!(outcome, Err(WriteError::Outdated));
     assert_eq!(restarted.sent(), [1, 1], "it is not sent again");
     let snapshot = restarted.coordinator.cluster.snapshot().unwrap();
@@ -142,7 +133,7 @@ async fn a_write_is_sent_again_if_the_replica_set_has_changed() {
     for (has_moved, sent) in [(true, [2, 2]), (false, [1, 1])] {
         let restarted = Restarted::with_peers([true, true], 1).await;
         let epoch = restarted.go_ahead_at_the_peers(has_moved);
-        let written = restarted.coordinator.write(restarted.cells_write(Consistency::All)).await;
+        let written = restarted.write_cells(Consistency::All).await;
         assert_eq!((written, restarted.sent()), (Ok(taken_by(3)), sent));
         assert_eq!(restarted.coordinator.cluster.epoch(), epoch);
     }
@@ -175,7 +166,7 @@ async fn a_write_ends_at_its_deadline() {
     let mut restarted = Restarted::on_a_hanging_disk([true, true], 1).await;
     restarted.coordinator.parts_mut().timeouts.write = Duration::from_millis(300);
     let level = Consistency::All;
-    let outcome = restarted.coordinator.write(restarted.cells_write(level)).await;
+    let outcome = restarted.write_cells(level).await;
     assert_eq!(outcome, Err(WriteError::Timeout { level, received: 2, required: 3 }));
 }
 

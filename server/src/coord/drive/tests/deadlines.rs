@@ -11,15 +11,10 @@ const SHORT: Duration = Duration::from_millis(100);
 #[tokio::test]
 async fn a_write_with_a_short_deadline_does_not_wait_for_one_with_a_long_deadline() {
     let restarted = Restarted::on_a_hanging_disk([true, true], 1).await;
-    let coordinator = &restarted.coordinator;
-    coordinator.start_write(restarted.write(), drop);
+    restarted.coordinator.start_write(restarted.write(), drop);
     // Let the queue's task fall asleep until the long deadline.
     tokio::task::yield_now().await;
-    let rows = RowList::read(forwarded_body(&restarted.write())).unwrap();
-    let change = |(key, body)| (Arc::clone(&restarted.table), RowKey::read(key).unwrap(), body);
-    let (level, changes) = (Consistency::One, rows.into_iter().map(change).collect());
-    let forwarded =
-        coordinator.write_forwarded(host(2), changes, level, SHORT, SiblingLimits::default());
+    let (level, forwarded) = (Consistency::One, restarted.receive(SHORT));
     let response = timeout(WAIT / 2, forwarded).await.expect("its own deadline ends it").unwrap();
     let result: Result<(), WriteError> = postcard::from_bytes(&response).unwrap();
     assert_eq!(result, Err(WriteError::Timeout { level, received: 0, required: 1 }));

@@ -9,10 +9,6 @@ use crate::cluster::Feature;
 impl Peer {
     /// Each row that it sends counts as a page.
     pub(super) fn newer_rows(&self, known: &[u8]) -> (PeerAnswer, Body) {
-        self.reads.fetch_add(1, Ordering::Relaxed);
-        if let Some(refusal) = self.refusal.get() {
-            return (PeerAnswer::Refused(refusal.clone()), Body::new());
-        }
         let rows = self.replica.get().map(|it| it.reader().newer_rows(known).unwrap());
         let rows = rows.unwrap_or_default();
         self.pages.fetch_add(RowList::entries(&rows).count(), Ordering::Relaxed);
@@ -21,8 +17,7 @@ impl Peer {
 }
 
 async fn node_with(features: &[Feature], seed: u64) -> Restarted {
-    let mut node = Restarted::with_peers([true, true], seed).await;
-    node.commits.confirm().await.unwrap();
+    let mut node = Restarted::confirmed(seed).await;
     let cluster = &node.coordinator.cluster;
     for number in [2, 3] {
         cluster.note_features(host(number), features.iter().copied().collect());

@@ -1,20 +1,16 @@
 //! Tests of range reads with a stale local replica and two peers.
 
-use repair::cells::{Row, WriteStamp};
 use repair::changes::Cause;
 use schema::{KeyRange, Order, RangeRead};
 
 use super::*;
 use crate::coord::MergedPage;
+use crate::fixture::{inserted_row, range_tombstone};
 
 impl Restarted {
-    fn table_epoch(&self) -> TableEpoch {
-        TableEpoch { table: self.cells.id.0, epoch: self.cells.epoch }
-    }
-
     /// Returns the key of a row at `token`.
     fn key_at(&self, token: i64, row: &[u8]) -> Bytes {
-        RowKey::new(self.table_epoch(), Token::new(token), b"p", row).into()
+        RowKey::new(self.cells.table_epoch(), Token::new(token), b"p", row).into()
     }
 
     /// Stores rows across the ring, on the peers only.
@@ -24,7 +20,7 @@ impl Restarted {
         for (peer, key) in
             self.peers.iter().flat_map(|peer| keys.iter().map(move |key| (peer, key)))
         {
-            peer.stored.lock().insert(key.clone(), inserted(5).encode().into());
+            peer.stored.lock().insert(key.clone(), inserted_row(5).encode().into());
         }
         keys
     }
@@ -45,18 +41,12 @@ impl Restarted {
     }
 }
 
-fn inserted(timestamp: i64) -> Row {
-    let mut row = Row::default();
-    row.mark(WriteStamp { timestamp, operation: 0 }, Expiry::Never);
-    row
-}
-
 #[tokio::test]
 async fn a_paged_scan_returns_each_row_once_with_one_stale_and_one_failing_replica() {
     let restarted = Restarted::with_peers([true, true], 1).await;
     let keys = restarted.spread_rows();
     restarted.peers[0].refusal.set(Refusal::StoreFailed).unwrap();
-    let mut range = restarted.table_epoch().range();
+    let mut range = restarted.cells.table_epoch().range();
     let mut shown = Vec::new();
     loop {
         let page = restarted.read_range(&restarted.scan(range.clone(), 5)).await;
@@ -72,7 +62,7 @@ async fn a_paged_scan_returns_each_row_once_with_one_stale_and_one_failing_repli
 async fn a_peer_sends_its_page_only_on_a_digest_mismatch() {
     let restarted = Restarted::with_peers([true, true], 1).await;
     let keys = restarted.spread_rows();
-    let scan = restarted.scan(restarted.table_epoch().range(), 99);
+    let scan = restarted.scan(restarted.cells.table_epoch().range(), 99);
     let first = restarted.read_range(&scan).await.unwrap();
     let second = restarted.read_range(&scan).await.unwrap();
     let pages: usize = restarted.peers.iter().map(|peer| peer.pages.load(Ordering::Relaxed)).sum();
@@ -88,7 +78,7 @@ async fn a_scan_that_too_few_replicas_answer_is_a_timeout_with_the_counts() {
     for peer in &restarted.peers {
         peer.refusal.set(Refusal::StoreFailed).unwrap();
     }
-    let scan = restarted.scan(restarted.table_epoch().range(), 5);
+    let scan = restarted.scan(restarted.cells.table_epoch().range(), 5);
     let timeout = ReadError::Timeout { level: scan.level, received: 1, required: 2 };
     assert_eq!(restarted.read_range(&scan).await, Err(timeout));
 }
@@ -97,7 +87,7 @@ async fn a_scan_that_too_few_replicas_answer_is_a_timeout_with_the_counts() {
 async fn a_scan_with_too_few_live_replicas_sends_no_request() {
     let restarted = Restarted::with_peers([true, true], 1).await;
     restarted.coordinator.cluster.set_alive(BTreeSet::new());
-    let scan = restarted.scan(restarted.table_epoch().range(), 5);
+    let scan = restarted.scan(restarted.cells.table_epoch().range(), 5);
     let unavailable = ReadError::Unavailable { level: scan.level, required: 2, alive: 1 };
     assert_eq!(restarted.read_range(&scan).await, Err(unavailable));
     assert!(restarted.peers.iter().all(|peer| peer.reads.load(Ordering::Relaxed) == 0));
@@ -108,12 +98,11 @@ async fn a_local_row_is_hidden_by_a_range_tombstone_on_the_peers() {
     let restarted = Restarted::with_peers([true, true], 1).await;
     for row in [&b"a"[..], b"b"] {
         let key = restarted.key_at(0, row);
-        let rows = vec![(key, inserted(5).encode().into())];
+        let rows = vec![(key, inserted_row(5).encode().into())];
         restarted.coordinator.replica.apply(rows, Cause::Write, &[]).await.unwrap();
     }
     let partition = RowKey::read(restarted.key_at(0, b"a")).unwrap().partition();
-    let mut ranges = Ranges::default();
-    ranges.cover(Bytes::from_static(b"b"), None, 7);
+    let ranges = range_tombstone(b"b", None, 7);
     for peer in &restarted.peers {
         let head = (partition.as_bytes().clone(), ranges.encode().into());
         peer.stored.lock().extend([head]);

@@ -16,16 +16,11 @@ enum By {
 
 impl Restarted {
     async fn ahead(seed: u64) -> Self {
-        let ahead = Self::with_peers([true, true], seed).await;
-        ahead.commits.confirm().await.unwrap();
+        let ahead = Self::confirmed(seed).await;
         let seen = VersionVector::from_iter([Dot::first_of(Actor { store: StoreId(2), epoch: 1 })]);
         let row = Siblings::from_parts(seen, Vec::new(), 0).unwrap().encode().into();
-        ahead
-            .coordinator
-            .replica
-            .apply(vec![(ahead.key(b"a").into(), row)], Cause::Write, &[])
-            .await
-            .unwrap();
+        let rows = vec![(ahead.key(b"a").into(), row)];
+        ahead.coordinator.replica.apply(rows, Cause::Write, &[]).await.unwrap();
         ahead
     }
 

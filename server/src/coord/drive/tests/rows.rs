@@ -3,13 +3,6 @@
 use super::*;
 
 impl Restarted {
-    /// A replica that may mint dots, and two peers that are ready.
-    async fn confirmed() -> Self {
-        let confirmed = Self::with_peers([true, true], 1).await;
-        confirmed.commits.confirm().await.unwrap();
-        confirmed
-    }
-
     /// A DELETE of a row, without a context.
     fn removal(&self, row: &[u8]) -> RowChange {
         let mut removal = self.insert(row);
@@ -23,7 +16,7 @@ impl Restarted {
 
 #[tokio::test]
 async fn rows_of_one_write_are_stamped_together_and_sent_together() {
-    let confirmed = Restarted::confirmed().await;
+    let confirmed = Restarted::confirmed(1).await;
     let changes = [&b"a"[..], b"b", b"a"].map(|row| confirmed.insert(row)).to_vec();
     let mut write = write_of(changes);
     write.level = Consistency::All;
@@ -47,7 +40,7 @@ async fn rows_of_one_write_are_stamped_together_and_sent_together() {
 
 #[tokio::test]
 async fn a_row_is_replicated_during_the_local_fsync() {
-    let confirmed = Restarted::confirmed().await;
+    let confirmed = Restarted::confirmed(1).await;
     let write = |row: &[u8]| {
         let level = Consistency::Quorum;
         PartitionWrite { level, ..write_of(vec![confirmed.insert(row)]) }
@@ -71,7 +64,7 @@ async fn a_row_is_replicated_during_the_local_fsync() {
 
 #[tokio::test]
 async fn each_delete_without_context_removes_what_it_reads_first() {
-    let confirmed = Restarted::confirmed().await;
+    let confirmed = Restarted::confirmed(1).await;
     let inserts = [&b"a"[..], b"b"].map(|row| confirmed.insert(row)).to_vec();
     confirmed.coordinator.write(write_of(inserts)).await.unwrap();
     let removals = [&b"a"[..], b"b"].map(|row| confirmed.removal(row)).to_vec();
@@ -82,7 +75,7 @@ async fn each_delete_without_context_removes_what_it_reads_first() {
 
 #[tokio::test]
 async fn nothing_is_written_if_the_read_for_a_delete_fails() {
-    let mut confirmed = Restarted::confirmed().await;
+    let mut confirmed = Restarted::confirmed(1).await;
     confirmed.coordinator.parts_mut().timeouts.write = Duration::from_millis(300);
     for peer in &confirmed.peers {
         peer.refusal.set(Refusal::StoreFailed).unwrap();
@@ -110,14 +103,13 @@ async fn a_forwarded_write_round_trips_through_its_encoding() {
     let read = |changes| read_forwarded(changes, write.level, SiblingLimits::default());
     assert_eq!(format!("{:?}", read(changes.clone()).unwrap()), format!("{write:?}"));
     let mut elsewhere = changes;
-    let table_epoch = TableEpoch { table: restarted.table.id.0, epoch: restarted.table.epoch };
-    elsewhere[1].1 = RowKey::new(table_epoch, Token::new(1), b"k", b"b");
+    elsewhere[1].1 = RowKey::new(restarted.table.table_epoch(), Token::new(1), b"k", b"b");
     assert!(read(elsewhere).is_none(), "a write cannot span two CQL partitions");
 }
 
 #[tokio::test]
 async fn a_traced_write_records_its_stamp_and_acknowledgements() {
-    let confirmed = Restarted::confirmed().await;
+    let confirmed = Restarted::confirmed(1).await;
     let here = SocketAddr::from(([127, 0, 0, 1], 7000));
     let trace = Trace::begin(Arc::new(SystemClock), here);
     let mut write = write_of(vec![confirmed.insert(b"a")]);
@@ -138,7 +130,7 @@ async fn a_traced_write_records_its_stamp_and_acknowledgements() {
 
 #[tokio::test]
 async fn a_traced_read_records_the_merged_row() {
-    let confirmed = Restarted::confirmed().await;
+    let confirmed = Restarted::confirmed(1).await;
     confirmed.coordinator.write(write_of(vec![confirmed.insert(b"a")])).await.unwrap();
     let trace = Trace::begin(Arc::new(SystemClock), ([127, 0, 0, 1], 7000).into());
     let table = Arc::clone(&confirmed.table);

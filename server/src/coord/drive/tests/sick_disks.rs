@@ -4,8 +4,7 @@ use super::*;
 use crate::cluster::Feature;
 
 async fn sick_node() -> Restarted {
-    let node = Restarted::with_peers([true, true], 1).await;
-    node.commits.confirm().await.unwrap();
+    let node = Restarted::confirmed(1).await;
     node.coordinator.cluster.note_disk(node.coordinator.cluster.me(), true);
     node
 }
@@ -15,14 +14,14 @@ async fn a_write_of_an_earlier_release_is_declined_if_another_replica_is_healthy
     let node = sick_node().await;
     let cluster = &node.coordinator.cluster;
     cluster.note_features(host(2), std::iter::empty().collect());
-    assert_eq!(node.receive(WAIT).await, Ok(()), "the other disks may have just stalled too");
+    assert_eq!(node.receive(WAIT).await.err(), None, "the other disks may have just stalled too");
     cluster.note_lasting_disk_fault(true);
     assert_eq!(node.receive(WAIT).await, Err(Refusal::NotReady));
     cluster.note_disk(host(3), true);
-    assert_eq!(node.receive(WAIT).await, Ok(()), "only the sender is healthy");
+    assert_eq!(node.receive(WAIT).await.err(), None, "only the sender is healthy");
     cluster.note_disk(host(3), false);
     cluster.note_features(host(2), Feature::ALL.into_iter().collect());
-    assert_eq!(node.receive(WAIT).await, Ok(()), "the sender has tried the others");
+    assert_eq!(node.receive(WAIT).await.err(), None, "the sender has tried the others");
     assert_eq!(node.receive(Duration::ZERO).await, Err(Refusal::NotReady));
 }
 

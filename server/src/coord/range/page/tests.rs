@@ -1,9 +1,9 @@
 //! Tests of merging pages.
 
-use repair::cells::{Expiry, Row, WriteStamp};
 use repair::version::Siblings;
 
 use super::*;
+use crate::fixture::{cell_row, deleted_row, inserted_row, range_tombstone};
 
 fn page(keys: &[&'static str], has_more: bool) -> ReplicaPage {
     let row = || RowCopy::Siblings(Siblings::default());
@@ -30,42 +30,23 @@ fn keys(page: &MergedPage) -> Vec<&[u8]> {
 
 #[test]
 fn rows_beyond_the_first_full_page_are_left_for_the_next_round() {
-    let merged =
-        merge_pages(vec![page(&["a", "b"], true), page(&["a", "c", "d"], false)], Order::Forward);
-    assert_eq!(keys(&merged), [b"a", b"b"]);
-    assert_eq!(merged.resume_after, Some(Bytes::from("b")));
-}
-
-#[test]
-fn a_reverse_round_ends_at_the_greatest_last_key() {
-    let merged =
-        merge_pages(vec![page(&["d", "c"], true), page(&["d", "a"], true)], Order::Reverse);
-    assert_eq!(keys(&merged), [b"d", b"c"]);
-    assert_eq!(merged.resume_after, Some(Bytes::from("c")));
-}
-
-#[test]
-fn pages_that_reach_the_end_are_merged_whole() {
-    let merged = merge_pages(vec![page(&["a"], false), page(&["b"], false)], Order::Forward);
-    assert_eq!(keys(&merged), [b"a", b"b"]);
-    assert_eq!(merged.resume_after, None);
-}
-
-/// A row that was inserted at `timestamp`.
-fn inserted(timestamp: i64) -> RowCopy {
-    let mut row = Row::default();
-    row.mark(WriteStamp { timestamp, operation: 0 }, Expiry::Never);
-    RowCopy::Cells(row)
+    for (one, other, order, shown, last) in [
+        (page(&["a", "b"], true), page(&["a", "c", "d"], false), Order::Forward, b"ab", Some("b")),
+        (page(&["d", "c"], true), page(&["d", "a"], true), Order::Reverse, b"dc", Some("c")),
+        (page(&["a"], false), page(&["b"], false), Order::Forward, b"ab", None),
+    ] {
+        let merged = merge_pages(vec![one, other], order);
+        assert_eq!(keys(&merged), [&shown[..1], &shown[1..]]);
+        assert_eq!(merged.resume_after, last.map(Bytes::from));
+    }
 }
 
 /// A page of the CQL partition `p`, with an optional range tombstone from `b` up to `d`.
 fn covered(rows: &[(&'static str, i64)], deletion: Option<i64>) -> ReplicaPage {
-    let heads = deletion.map(|timestamp| {
-        let mut ranges = Ranges::default();
-        ranges.cover(Bytes::from("b"), Some(Bytes::from("d")), timestamp);
-        (Bytes::from("p"), ranges)
-    });
-    let row = |(key, timestamp): &(&'static str, i64)| (Bytes::from(*key), inserted(*timestamp));
+    let heads = deletion.map(|at| (Bytes::from("p"), range_tombstone(b"b", Some(b"d"), at)));
+    let row = |(key, timestamp): &(&'static str, i64)| {
+        (Bytes::from(*key), RowCopy::Cells(inserted_row(*timestamp)))
+    };
     let (heads, rows) = (heads.into_iter().collect(), rows.iter().map(row).collect());
     ReplicaPage { heads, rows, has_more: false }
 }
@@ -106,12 +87,7 @@ fn a_forward_page_with_only_range_tombstones_resumes_after_them() {
 
 #[test]
 fn a_page_is_stale_if_a_merged_row_is_missing_or_different() {
-    let stamp = |timestamp| WriteStamp { timestamp, operation: 1 };
-    let cell = |timestamp| {
-        let mut row = Row::default();
-        row.set(1, stamp(timestamp), Expiry::Never, Some(Bytes::from_static(b"v")));
-        RowCopy::Cells(row)
-    };
+    let cell = |timestamp| RowCopy::Cells(cell_row(1, timestamp, "v"));
     let page = |rows: &[(&'static str, i64)]| ReplicaPage {
         rows: rows.iter().map(|(key, time)| (Bytes::from(*key), cell(*time))).collect(),
         ..ReplicaPage::default()
@@ -126,18 +102,12 @@ fn a_page_is_stale_if_a_merged_row_is_missing_or_different() {
 
 #[test]
 fn a_repaired_row_includes_the_deletion_by_a_range_tombstone() {
-    let mut row = Row::default();
-    let stamp = WriteStamp { timestamp: 1, operation: 1 };
-    row.set(1, stamp, Expiry::Never, Some(Bytes::from_static(b"v")));
-    let mut ranges = Ranges::default();
-    ranges.cover(Bytes::new(), None, 5);
+    let (row, ranges) = (cell_row(1, 1, "v"), range_tombstone(b"", None, 5));
     let living =
         ReplicaPage { rows: vec![("pk".into(), RowCopy::Cells(row))], ..ReplicaPage::default() };
     let covered = ReplicaPage { heads: vec![("p".into(), ranges)], ..ReplicaPage::default() };
     let merged = merge_pages(vec![living.clone(), covered.clone()], Order::Forward);
-    let mut deleted = Row::default();
-    deleted.delete(5);
-    assert_eq!(behind(&living, &merged), [("pk".into(), RowCopy::Cells(deleted.clone()))]);
+    assert_eq!(behind(&living, &merged), [("pk".into(), RowCopy::Cells(deleted_row(5)))]);
     let both = ReplicaPage { heads: covered.heads, ..living };
     assert_eq!(behind(&both, &merged), [], "its own range tombstone covers the row");
 }
@@ -200,8 +170,7 @@ fn a_replica_is_sent_the_range_tombstones_that_it_lacks_and_no_row_that_it_shado
     let pages = [covered(&[("pc", 5)], None), covered(&[], Some(6))];
     let heads = merge_heads(pages.iter().flat_map(|page| page.heads.clone()));
     let spanned = KeyRange::between("p", "pc");
-    let mut missing = Ranges::default();
-    missing.cover("b".into(), Some("c".into()), 6);
+    let missing = range_tombstone(b"b", Some(b"c"), 6);
     assert_eq!(missing_heads(&pages[0], &heads, &spanned), [("p".into(), missing.encode().into())]);
     assert_eq!(missing_heads(&pages[1], &heads, &spanned), []);
     assert_eq!(behind(&pages[1], &merge_pages(pages.to_vec(), Order::Forward)), []);

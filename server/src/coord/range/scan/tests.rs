@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::num::NonZeroU64;
 
 use proptest::prelude::*;
-use repair::cells::{Expiry, Ranges, Row, WriteStamp};
+use repair::cells::{Expiry, Ranges, Row};
 use repair::version::{Actor, Columns, Dot, Siblings, Version};
 use ring::{Node, StoreId, Strategy as Replication};
 use schema::{Conflict, Order, PartitionPrefix, RowCopy};
@@ -14,6 +14,7 @@ use uuid::Uuid;
 use super::*;
 use crate::coord::range::page::{MergedPage, merge_pages};
 use crate::coord::read::gather::ReplicaSelector;
+use crate::fixture::{deleted_row, inserted_row};
 use crate::replica::ReplicaPage;
 
 const TABLE_EPOCH: TableEpoch = TableEpoch { table: 7, epoch: 2 };
@@ -297,9 +298,7 @@ fn dot(time: i64) -> Dot {
 
 fn inserted(time: i64, conflict: Conflict) -> RowCopy {
     if conflict == Conflict::Lww {
-        let mut row = Row::default();
-        row.mark(WriteStamp { timestamp: time, operation: 0 }, Expiry::Never);
-        return RowCopy::Cells(row);
+        return RowCopy::Cells(inserted_row(time));
     }
     let version = Version {
         dot: dot(time),
@@ -313,9 +312,7 @@ fn inserted(time: i64, conflict: Conflict) -> RowCopy {
 
 fn deleted(time: i64, conflict: Conflict) -> RowCopy {
     if conflict == Conflict::Lww {
-        let mut row = Row::default();
-        row.delete(time);
-        return RowCopy::Cells(row);
+        return RowCopy::Cells(deleted_row(time));
     }
     let seen = [dot(time)].into_iter().collect();
     RowCopy::Siblings(Siblings::from_parts(seen, Vec::new(), time).unwrap())

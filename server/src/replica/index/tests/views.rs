@@ -3,6 +3,7 @@
 use schema::{MaterializedView, RowCopy, SpeculativeRetry, ViewKey};
 
 use super::*;
+use crate::fixture::cell_row;
 use crate::store::commit::BuildIndex;
 use crate::store::index::{Definition, Progress};
 
@@ -35,11 +36,8 @@ impl Lab {
     }
 
     fn row_with(&self, value: &str) -> Row {
-        let (stamp, mut row) =
-            (WriteStamp { timestamp: self.timestamp, operation: 0 }, Row::default());
         let column = self.snapshot.table("app", "t").unwrap().columns[2].id.0;
-        row.set(column, stamp, Expiry::Never, Some(value.to_owned().into()));
-        row
+        cell_row(column, self.timestamp, value.to_owned())
     }
 
     async fn set(&mut self, rows: std::ops::Range<u32>, value: &str) {

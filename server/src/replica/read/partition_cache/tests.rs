@@ -4,11 +4,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
-use repair::cells::{Expiry, Ranges, Row, WriteStamp};
+use repair::cells::Row;
 use ring::Token;
 use schema::{PartitionPrefix, TableEpoch};
 
 use super::*;
+use crate::fixture::{cell_row, range_tombstone};
 use crate::replica::Replica;
 use crate::replica::read::seek::tests::{commit, in_memory, partition};
 use crate::store::engine::{Batch, Family};
@@ -26,8 +27,7 @@ fn query(of: i64, order: Order, rows_max: u32) -> PageQuery {
 }
 
 fn insert(replica: &Replica, of: i64, clustering: u32, timestamp: i64) {
-    let mut row = Row::default();
-    row.set(1, WriteStamp { timestamp, operation: 0 }, Expiry::Never, Some(vec![7; 200].into()));
+    let row = cell_row(1, timestamp, vec![7; 200]);
     let key = partition(of).row(&clustering.to_be_bytes());
     commit(replica, |batch| batch.merge(Family::Rows, key, row.encode()));
 }
@@ -60,13 +60,11 @@ fn random_query(random: &mut StdRng) -> PageQuery {
 fn add_random_change(batch: &mut Batch, random: &mut StdRng) {
     let (of, clustering) = (random_partition(random), random.random_range(0..9));
     let key = if clustering == 8 { of.static_row() } else { of.row(&[clustering]) };
-    let (timestamp, mut row) = (random.random_range(0..50), Row::default());
-    let stamp = WriteStamp { timestamp, operation: 0 };
-    row.set(random.random_range(0..3), stamp, Expiry::Never, Some("v".into()));
+    let timestamp = random.random_range(0..50);
+    let row = cell_row(random.random_range(0..3), timestamp, "v");
     match random.random_range(0..60) {
         0 => {
-            let mut ranges = Ranges::default();
-            ranges.cover(vec![clustering].into(), Some(vec![clustering + 2].into()), timestamp);
+            let ranges = range_tombstone(&[clustering], Some(&[clustering + 2]), timestamp);
             batch.merge(Family::Rows, of.as_bytes().clone(), ranges.encode());
         }
         1 => batch.delete(Family::Rows, of.as_bytes().clone()),

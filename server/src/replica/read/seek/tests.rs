@@ -2,7 +2,6 @@
 
 mod dead;
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use rand::rngs::StdRng;
@@ -14,31 +13,32 @@ use schema::{PartitionPrefix, TableEpoch};
 use super::partition::RUN_ROWS_MIN;
 use super::*;
 use crate::faults::Faults;
-use crate::replica::{Replica, ReplicaPage, StandInQuota};
+use crate::fixture::{
+    commit_unsynced, deleted_row, inserted_row, open_store, range_tombstone, replica_of,
+};
+use crate::replica::{Replica, ReplicaPage};
 use crate::store::cache::range_index::SPAN_ROWS_MAX;
-use crate::store::commit::{QueueLimits, queue};
-use crate::store::engine::{Batch, Durability, Family};
+use crate::store::commit::QueueLimits;
+use crate::store::engine::{Batch, Family};
 use crate::store::rocks::RocksOptions;
 use crate::store::simulated::MemoryDisk;
-use crate::store::{OpenStore, open, open_in_memory};
+use crate::store::{OpenStore, open};
 
 const TABLE: TableEpoch = TableEpoch { table: 1, epoch: 1 };
 const ORDERS: [Order; 2] = [Order::Forward, Order::Reverse];
 
-fn replica_of(mut opened: OpenStore, index_bytes: usize) -> Replica {
+fn with_index(mut opened: OpenStore, index_bytes: usize) -> Replica {
     opened.add_cache(index_bytes, Faults::NONE);
-    let engine = Arc::clone(&opened.engine);
-    let (commits, _) = queue(opened, QueueLimits::default(), Faults::NONE).unwrap();
-    Replica::new(engine, commits, StandInQuota::up_to(0))
+    replica_of(opened, QueueLimits::default()).0
 }
 
 pub(in crate::replica::read) fn in_memory(index_bytes: usize) -> Replica {
-    replica_of(open_in_memory(&MemoryDisk::new(), &mut || 1).unwrap(), index_bytes)
+    with_index(open_store(&MemoryDisk::new(), 1), index_bytes)
 }
 
 fn on_disk() -> (Replica, tempfile::TempDir) {
     let home = tempfile::tempdir().unwrap();
-    (replica_of(open(home.path(), &RocksOptions::default(), &mut || 1).unwrap(), 64 << 20), home)
+    (with_index(open(home.path(), &RocksOptions::default(), &mut || 1).unwrap(), 64 << 20), home)
 }
 
 pub(in crate::replica::read) fn partition(number: i64) -> PartitionPrefix {
@@ -53,26 +53,17 @@ fn key(of: i64, row: u32) -> Bytes {
     partition(of).row(&clustering(row)).into()
 }
 
-fn inserted(timestamp: i64) -> Vec<u8> {
-    let mut row = Row::default();
-    row.mark(WriteStamp { timestamp, operation: 0 }, Expiry::Never);
-    row.encode()
-}
-
 fn insert(batch: &mut Batch, of: i64, rows: std::ops::Range<u32>, timestamp: i64) {
-    rows.for_each(|row| batch.merge(Family::Rows, key(of, row), inserted(timestamp)));
+    rows.for_each(|row| batch.merge(Family::Rows, key(of, row), inserted_row(timestamp).encode()));
 }
 
 fn delete(batch: &mut Batch, of: i64, rows: std::ops::Range<u32>, timestamp: i64) {
-    let mut ranges = Ranges::default();
-    ranges.cover(clustering(rows.start), Some(clustering(rows.end)), timestamp);
+    let ranges = range_tombstone(&clustering(rows.start), Some(&clustering(rows.end)), timestamp);
     batch.merge(Family::Rows, partition(of).as_bytes().clone(), ranges.encode());
 }
 
 pub(in crate::replica::read) fn commit(replica: &Replica, fill: impl FnOnce(&mut Batch)) {
-    let mut batch = Batch::default();
-    fill(&mut batch);
-    replica.engine().commit(&batch, Durability::Unsynced).unwrap();
+    commit_unsynced(replica.engine().as_ref(), fill);
 }
 
 fn seek(replica: &Replica, range: &KeyRange, order: Order, rows_max: u32) -> ReplicaPage {
@@ -136,14 +127,10 @@ fn change(replica: &Replica, random: &mut StdRng, now: i64) {
             delete(batch, of, first..first + 2, at);
         }
         10 if first < 80 => batch.remove_range(Family::Rows, partition(of).range()),
-        11 => batch.merge(Family::Rows, partition(of).static_row(), inserted(at)),
+        11 => batch.merge(Family::Rows, partition(of).static_row(), inserted_row(at).encode()),
         12 => batch.delete(Family::Rows, key(of, first)),
-        13 => batch.put(Family::Rows, key(of, first), inserted(at)),
-        14 => {
-            let mut tombstone = Row::default();
-            tombstone.delete(at);
-            batch.merge(Family::Rows, key(of, first), tombstone.encode());
-        }
+        13 => batch.put(Family::Rows, key(of, first), inserted_row(at).encode()),
+        14 => batch.merge(Family::Rows, key(of, first), deleted_row(at).encode()),
         _ => insert(batch, of, first..first + 1, at),
     });
 }
@@ -238,8 +225,7 @@ fn reads_of_an_indexed_partition_do_not_read_or_send_its_other_range_tombstones(
     commit(&replica, |batch| delete(batch, 0, 3_000..3_001, 7));
     let before = replica.store_stats().operands_merged;
     assert_eq!(fetch(3_000).unwrap().as_cells().unwrap().deletion(), Some(7));
-    let mut around = Ranges::default();
-    around.cover(clustering(1_000), Some(clustering(1_001)), 1_000);
+    let around = range_tombstone(&clustering(1_000), Some(&clustering(1_001)), 1_000);
     for order in ORDERS {
         let slice = KeyRange::between(key(0, 999), key(0, 1_002));
         let page = seek(&replica, &slice, order, 9);
@@ -255,7 +241,9 @@ fn reads_of_an_indexed_partition_do_not_read_or_send_its_other_range_tombstones(
 #[test]
 fn reading_and_hashing_a_page_allocates_nothing_per_row() {
     let (replica, _home) = on_disk();
-    commit(&replica, |it| (0..500).for_each(|row| it.put(Family::Rows, key(0, row), inserted(1))));
+    commit(&replica, |it| {
+        (0..500).for_each(|row| it.put(Family::Rows, key(0, row), inserted_row(1).encode()));
+    });
     let (reader, range) = (replica.reader(), partition(0).range());
     let allocations = allocation_counter::measure(|| {
         let sought = reader.seek_range(&range, Order::Forward, 999).unwrap();

@@ -9,8 +9,10 @@ use ring::{StoreId, Token};
 use schema::{RowKey, TableEpoch};
 
 use super::*;
+use crate::fixture::{
+    cell_bytes, commit_unsynced, deleted_row, open_store, range_tombstone, running_replica,
+};
 use crate::replica::Fence;
-use crate::replica::index::tests::running_replica;
 use crate::store::engine::{Batch, Durability};
 use crate::store::simulated::MemoryDisk;
 use crate::upkeep::anti_entropy::span_of;
@@ -21,7 +23,7 @@ const AGE: i64 = 1_000;
 
 /// A replica with its own in-memory store.
 fn replica() -> Replica {
-    running_replica(&MemoryDisk::new(), 1, 1 << 20)
+    running_replica(open_store(&MemoryDisk::new(), 1))
 }
 
 /// The key of the row with this clustering key in the test's only CQL partition.
@@ -34,23 +36,11 @@ fn numbered(number: usize) -> Bytes {
 }
 
 fn deleted(timestamp: i64) -> Bytes {
-    let mut row = Row::default();
-    row.delete(timestamp);
-    row.encode().into()
+    deleted_row(timestamp).encode().into()
 }
 
 fn living(timestamp: i64) -> Bytes {
-    let mut row = Row::default();
-    let stamp = WriteStamp { timestamp, operation: 1 };
-    row.set(1, stamp, Expiry::Never, Some(Bytes::from_static(b"value")));
-    row.encode().into()
-}
-
-/// A range tombstone that covers a whole CQL partition.
-fn covering(timestamp: i64) -> Bytes {
-    let mut ranges = Ranges::default();
-    ranges.cover(Bytes::new(), None, timestamp);
-    ranges.encode().into()
+    cell_bytes(1, timestamp, "value")
 }
 
 impl Replica {
@@ -61,9 +51,7 @@ impl Replica {
     }
 
     fn take_away(&self, key: Bytes) {
-        let mut batch = Batch::default();
-        batch.delete(Family::Rows, key);
-        self.engine().commit(&batch, Durability::Unsynced).unwrap();
+        commit_unsynced(self.engine().as_ref(), |batch| batch.delete(Family::Rows, key));
     }
 
     /// Surveys all rows. Returns the findings of all pieces, and the number of waiting confirmations.
@@ -177,7 +165,8 @@ async fn dense_and_sparse_rows_are_held_only_with_their_digests() {
 
 #[tokio::test]
 async fn only_data_that_a_range_tombstone_covers_is_folded_and_ends_its_confirmation() {
-    let (replica, (head, ranges)) = (replica(), (key(b""), covering(5)));
+    let (replica, head) = (replica(), key(b""));
+    let ranges = Bytes::from(range_tombstone(b"", None, 5).encode());
     replica.put([(head.clone(), ranges.clone()), (key(b"b"), deleted(5)), (key(b"c"), living(9))]);
     // This CQL partition's tombstone does not cover a row of the next one.
     replica.put([(RowKey::new(TABLE_EPOCH, Token::new(8), b"next", b"a").into(), living(3))]);

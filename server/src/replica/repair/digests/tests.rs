@@ -11,7 +11,8 @@ use schema::{Conflict, RowCopy};
 use super::*;
 use crate::clock::SystemClock;
 use crate::faults::Faults;
-use crate::store::commit::{Committer, Mutation, WriteTxn};
+use crate::fixture::mutation;
+use crate::store::commit::{Committer, WriteTxn};
 use crate::store::engine::{Batch, Durability};
 use crate::store::open_in_memory;
 use crate::store::simulated::MemoryDisk;
@@ -77,16 +78,8 @@ impl Change {
         }
         batch
     }
-}
 
-impl Mutation for Change {
-    type Answer = ();
-
-    fn size(&self) -> usize {
-        1
-    }
-
-    fn run(self, txn: &mut WriteTxn<'_>) {
+    fn write(self, txn: &mut WriteTxn<'_>) {
         for (token, row) in self.0 {
             match row {
                 Some(is_readable) => txn.put(Family::Rows, key(token), value(is_readable)),
@@ -117,7 +110,7 @@ proptest! {
         for (rows, is_marked) in states {
             let change = Change::between(&before, &rows);
             if is_marked {
-                committer.run(change).unwrap();
+                committer.run(mutation(|txn| change.write(txn))).unwrap();
             } else {
                 engine.commit(&change.batch(), Durability::Synced).unwrap();
                 // A change that bypassed the write marks shows when the digests have expired.

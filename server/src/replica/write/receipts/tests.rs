@@ -4,15 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use repair::version::{CellEdit, Change, RowEdit, SiblingLimits, VersionVector, Write};
+use repair::version::{CellEdit, Change, RowEdit, Write};
 use ring::{StoreId, Token};
 use schema::testing::{formed, member};
-use schema::{ReplicaMutation, Snapshot, TableEpoch};
+use schema::{ReplicaMutation, TableEpoch};
 
 use super::*;
 use crate::clock::SystemClock;
-use crate::cluster::Cluster;
-use crate::replica::index::tests::running_replica;
+use crate::fixture::{cluster_of, open_store, running_replica};
 use crate::replica::reclaim::rewrite::Shrunk;
 use crate::store::simulated::MemoryDisk;
 use crate::upkeep::reclaim::receipts;
@@ -21,7 +20,7 @@ const STORE: StoreId = StoreId(1);
 const HITS: u32 = 2;
 
 fn replica() -> Replica {
-    running_replica(&MemoryDisk::new(), STORE.0, 1 << 20)
+    running_replica(open_store(&MemoryDisk::new(), STORE.0))
 }
 
 fn row() -> RowKey {
@@ -39,9 +38,7 @@ async fn increment(replica: &Replica, key: IdempotencyKey, by: i128) -> Result<i
         idempotency_key: Some(key),
         ..CellWrite::new(RowEdit::Update, true)
     };
-    let (context, limits) = (VersionVector::default(), SiblingLimits::default());
-    let change = Change::Cells(Box::new(cells));
-    let write = Write { context, spared: Vec::new(), change, now: 0, write_time: 1, limits };
+    let write = Write::blind(Change::Cells(Box::new(cells)), 1);
     match replica.write(vec![ReplicaMutation::Versioned { key: row(), write }], &[]).await {
         Ok(stamped) => {
             let shown = Siblings::decode(&stamped.rows[0].1).unwrap().fold();
@@ -121,8 +118,7 @@ async fn the_stored_form_is_stable() {
 
 #[tokio::test(start_paused = true)]
 async fn a_receipt_stays_until_it_is_old_by_the_clock_of_another_member() {
-    let (replica, cluster) = (Arc::new(replica()), Arc::new(Cluster::new(member(1).host)));
-    cluster.install(Snapshot::new(formed()).unwrap());
+    let (replica, cluster) = (Arc::new(replica()), cluster_of(member(1).host, formed()));
     assert_eq!(increment(&replica, key(10), 1).await, Ok(1));
     let age = Duration::from_secs(1);
     for (node, bound_us, left) in [(1, i64::MAX, 1), (2, 1_000_000, 1), (3, 2_000_000, 0)] {

@@ -2,9 +2,9 @@ use std::collections::BTreeMap;
 use std::sync::Weak;
 
 use proptest::prelude::*;
-use repair::cells::{Expiry, Row, WriteStamp};
 
 use super::*;
+use crate::fixture::{cell_bytes, commit_synced};
 use crate::store::cache::write_tracker::CommitObserver;
 use crate::store::simulated::MemoryDisk;
 
@@ -13,27 +13,18 @@ fn cached(disk: &MemoryDisk, bytes_max: usize) -> RowCache {
 }
 
 fn row(timestamp: i64) -> Bytes {
-    let mut row = Row::default();
-    let stamp = WriteStamp { timestamp, operation: 1 };
-    row.set(1, stamp, Expiry::Never, Some(Bytes::from(timestamp.to_string())));
-    row.encode().into()
+    cell_bytes(1, timestamp, timestamp.to_string())
 }
 
 fn get(engine: &dyn Engine, key: &'static str) -> Option<Bytes> {
     engine.get(Family::Rows, key.as_bytes()).unwrap()
 }
 
-fn commit(engine: &dyn Engine, change: impl FnOnce(&mut Batch)) {
-    let mut batch = Batch::default();
-    change(&mut batch);
-    engine.commit(&batch, Durability::Synced).unwrap();
-}
-
 #[test]
 fn a_row_is_read_from_the_engine_once_and_reflects_the_last_write() {
     let disk = MemoryDisk::new();
     let cache = cached(&disk, 1 << 20);
-    commit(&cache, |batch| batch.put(Family::Rows, "k", row(1)));
+    commit_synced(&cache, |batch| batch.put(Family::Rows, "k", row(1)));
     for _ in 0..3 {
         assert_eq!(get(&cache, "k"), Some(row(1)));
     }
@@ -41,13 +32,13 @@ fn a_row_is_read_from_the_engine_once_and_reflects_the_last_write() {
     let cache = cached(&disk, 1 << 20);
     assert_eq!((get(&cache, "k"), get(&cache, "k")), (Some(row(1)), Some(row(1))));
     assert_eq!((cache.engine.maintenance().stats().reads, cache.hits()), (1, 1));
-    commit(&cache, |batch| batch.put(Family::Rows, "k", row(2)));
+    commit_synced(&cache, |batch| batch.put(Family::Rows, "k", row(2)));
     assert_eq!(get(&cache, "k"), Some(row(2)));
-    commit(&cache, |batch| batch.merge(Family::Rows, "k", row(3)));
+    commit_synced(&cache, |batch| batch.merge(Family::Rows, "k", row(3)));
     assert_eq!(get(&cache, "k"), Some(row(3)));
-    commit(&cache, |batch| batch.delete(Family::Rows, "k"));
+    commit_synced(&cache, |batch| batch.delete(Family::Rows, "k"));
     assert_eq!(get(&cache, "k"), None);
-    commit(&cache, |batch| batch.put(Family::Rows, "k", row(4)));
+    commit_synced(&cache, |batch| batch.put(Family::Rows, "k", row(4)));
     cache.remove_range(Family::Rows, &KeyRange::all()).unwrap();
     assert_eq!(get(&cache, "k"), None);
 }
@@ -61,7 +52,7 @@ fn a_removed_row_leaves_the_cache_before_its_commit_counts_as_finished() {
         }
     }
     let cache = Arc::new(cached(&MemoryDisk::new(), 1 << 20));
-    commit(&*cache, |batch| batch.put(Family::Rows, "k", row(1)));
+    commit_synced(&*cache, |batch| batch.put(Family::Rows, "k", row(1)));
     assert_eq!(get(&*cache, "k"), Some(row(1)));
     let reading = Arc::new(Reading(Arc::downgrade(&cache), Mutex::default()));
     assert!(cache.write_tracker.observe(reading.clone()));
@@ -73,11 +64,11 @@ fn a_removed_row_leaves_the_cache_before_its_commit_counts_as_finished() {
 fn a_removed_range_takes_its_own_rows_out_of_the_cache_and_no_others() {
     let disk = MemoryDisk::new();
     let cache = cached(&disk, 1 << 20);
-    commit(&cache, |batch| batch.put(Family::Rows, "other", row(1)));
+    commit_synced(&cache, |batch| batch.put(Family::Rows, "other", row(1)));
     assert_eq!(get(&cache, "other"), Some(row(1)));
     disk.lose(Family::Rows, b"other");
     for removal in 0..=2 * REMOVED_MAX {
-        commit(&cache, |batch| batch.put(Family::Rows, "k", row(2)));
+        commit_synced(&cache, |batch| batch.put(Family::Rows, "k", row(2)));
         assert_eq!(get(&cache, "k"), Some(row(2)));
         cache.remove_range(Family::Rows, &KeyRange::prefix("k")).unwrap();
         assert_eq!(cache.known(Family::Rows, b"k"), None);
@@ -90,7 +81,7 @@ fn a_removed_range_takes_its_own_rows_out_of_the_cache_and_no_others() {
 fn get_stored_detects_a_row_lost_from_the_disk() {
     let disk = MemoryDisk::new();
     let cache = cached(&disk, 1 << 20);
-    commit(&cache, |batch| batch.put(Family::Rows, "k", row(1)));
+    commit_synced(&cache, |batch| batch.put(Family::Rows, "k", row(1)));
     assert_eq!(get(&cache, "k"), Some(row(1)));
     disk.lose(Family::Rows, b"k");
     assert_eq!(get(&cache, "k"), Some(row(1)));
@@ -104,19 +95,18 @@ fn merges_are_folded_only_into_small_recently_read_rows() {
     assert_eq!(known(), None);
     assert_eq!(get(&cache, "k"), None);
     assert_eq!((known(), known()), (Some(None), None));
-    commit(&cache, |batch| batch.put(Family::Rows, "k", row(1)));
+    commit_synced(&cache, |batch| batch.put(Family::Rows, "k", row(1)));
     assert_eq!(known(), None, "written, and not read since");
     get(&cache, "k");
     assert_eq!(known(), Some(Some(row(1))));
-    commit(&cache, |batch| batch.put(Family::Rows, "k", vec![7; JOINED_BYTES_MAX + 1]));
+    commit_synced(&cache, |batch| batch.put(Family::Rows, "k", vec![7; JOINED_BYTES_MAX + 1]));
     get(&cache, "k");
     assert_eq!(known(), None);
 }
 
 #[test]
 fn memory_is_bounded_and_hot_rows_stay_cached() {
-    let disk = MemoryDisk::new();
-    let cache = cached(&disk, SHARDS * 4_096);
+    let cache = cached(&MemoryDisk::new(), SHARDS * 4_096);
     for number in 0..10_000_u32 {
         cache.get(Family::Rows, &number.to_be_bytes()).unwrap();
         get(&cache, "used");
@@ -132,12 +122,11 @@ fn memory_is_bounded_and_hot_rows_stay_cached() {
 #[test]
 fn rows_that_grow_in_the_cache_are_counted_at_their_new_size() {
     const ROWS: usize = 8;
-    let disk = MemoryDisk::new();
-    let cache = cached(&disk, SHARDS * 4_096);
+    let cache = cached(&MemoryDisk::new(), SHARDS * 4_096);
     let keys: Vec<Bytes> = (0..ROWS * SHARDS).map(|key| key.to_string().into()).collect();
     for bytes in [1, 1_000] {
         for key in &keys {
-            commit(&cache, |batch| batch.put(Family::Rows, key.clone(), vec![0; bytes]));
+            commit_synced(&cache, |batch| batch.put(Family::Rows, key.clone(), vec![0; bytes]));
             cache.get(Family::Rows, key).unwrap();
         }
     }
@@ -154,7 +143,7 @@ fn rows_that_grow_in_the_cache_are_counted_at_their_new_size() {
 fn reads_are_monotonic_during_concurrent_writes() {
     let rows: Arc<Vec<Bytes>> = Arc::new((0..3_000).map(row).collect());
     let cache = Arc::new(cached(&MemoryDisk::new(), 1 << 20));
-    commit(cache.as_ref(), |batch| batch.put(Family::Rows, "k", rows[0].clone()));
+    commit_synced(cache.as_ref(), |batch| batch.put(Family::Rows, "k", rows[0].clone()));
     let read = |cache: Arc<RowCache>, rows: Arc<Vec<Bytes>>| {
         let mut newest = 0;
         while newest + 1 < rows.len() {
@@ -168,7 +157,7 @@ fn reads_are_monotonic_during_concurrent_writes() {
         std::thread::spawn(move || read(cache, rows))
     });
     for row in &rows[1..] {
-        commit(cache.as_ref(), |batch| batch.put(Family::Rows, "k", row.clone()));
+        commit_synced(cache.as_ref(), |batch| batch.put(Family::Rows, "k", row.clone()));
     }
     for reader in readers {
         reader.join().unwrap();
@@ -203,7 +192,7 @@ proptest! {
                 Some(value) => drop(expected.insert(key, value)),
                 None => drop(expected.remove(&key)),
             }
-            commit(&cache, |batch| match change {
+            commit_synced(&cache, |batch| match change {
                 StoreOp::Put(value) => batch.put(Family::Rows, bytes, value),
                 StoreOp::Merge(operand) => {
                     if let Some(known) = cache.known(Family::Rows, &bytes) {

@@ -9,6 +9,7 @@ use rocksdb::{BlockBasedOptions, DB, Options};
 use schema::{KeyRange, Order};
 
 use super::*;
+use crate::fixture::{commit_synced, open_rocks};
 use crate::store::engine::{Batch, Durability, Engine, EngineError, Family, Recovery};
 use crate::store::records::suspect_ranges::suspect_ranges;
 use crate::store::rocks::{CheckpointReader, RocksEngine, RocksOptions};
@@ -56,8 +57,7 @@ fn damage_dictionary(table: &Path) {
 
 #[test]
 fn values_that_recur_in_many_blocks_take_little_space() {
-    let folder = tempfile::tempdir().unwrap();
-    let engine = RocksEngine::open(folder.path(), RocksOptions::default()).unwrap();
+    let (_folder, engine) = open_rocks();
     let bytes = write_table(&engine, 1).metadata().unwrap().len();
     assert!(bytes < 100 * u64::from(ROWS), "{bytes} bytes");
     for number in 0..ROWS {
@@ -93,9 +93,7 @@ fn a_damaged_dictionary_is_found_and_costs_only_its_own_file() {
         let salvage = Salvage::of(home.path(), home.path().join("rows"), &options);
         let engine = salvage.open().unwrap();
         let [_, damaged, _] = [1, 2, 3].map(|prefix| write_table(&engine, prefix));
-        let mut batch = Batch::default();
-        batch.put(Family::Rows, key(2, 7), value(7));
-        engine.commit(&batch, Durability::Synced).unwrap();
+        commit_synced(&engine, |batch| batch.put(Family::Rows, key(2, 7), value(7)));
         CheckpointReader::check_table(&damaged).unwrap();
         damage_dictionary(&damaged);
         let is_found = |outcome| matches!(outcome, Err(EngineError::Corrupt { .. }));
@@ -132,8 +130,7 @@ fn nothing_is_pinned_while_dictionaries_or_files_with_undivided_filters_exceed_t
     db.put("key", value(0).repeat(100)).and_then(|()| db.flush()).unwrap();
     assert_eq!([99_000, 200_000].map(|bytes| can_pin(folder.path(), bytes, 1)), [false, true]);
 
-    let folder = tempfile::tempdir().unwrap();
-    let engine = RocksEngine::open(folder.path(), RocksOptions::default()).unwrap();
+    let (folder, engine) = open_rocks();
     write_table(&engine, 1);
     drop(engine);
     assert_eq!([0, PINNED_BYTES].map(|bytes| can_pin(folder.path(), bytes, 1)), [false, true]);

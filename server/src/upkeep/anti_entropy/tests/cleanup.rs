@@ -1,6 +1,7 @@
 //! Tests of when cleanup may remove a moved ring partition with one range deletion.
 
 use super::*;
+use crate::fixture::cell_bytes;
 
 #[tokio::test]
 async fn a_partition_with_a_row_that_cannot_be_read_is_not_counted() {
@@ -33,5 +34,5 @@ async fn cleanup_deletes_row_by_row_while_a_row_has_a_hint() {
         replica.delete_unowned_rows(&rows, false).await.unwrap();
         rest = behind;
     }
-    assert_eq!(nodes[0].rows(), [(key(7).into(), cells(1, "value"))]);
+    assert_eq!(nodes[0].rows(), [(key(7).into(), cell_bytes(1, 1, "value"))]);
 }

@@ -1,6 +1,7 @@
 //! Tests of moves with many spans that have no rows.
 
 use super::*;
+use crate::fixture::create_table_with;
 use crate::upkeep::anti_entropy::shared_ranges::keyspace_shares;
 use crate::upkeep::anti_entropy::spans::spans_of;
 
@@ -9,11 +10,8 @@ async fn the_requests_of_a_copy_follow_the_rows_and_not_the_tables() {
     let nodes = cluster(2, Conflict::Lww).await;
     let mut value = nodes[0].service.cluster.snapshot().unwrap().value.clone();
     for number in 1..20 {
-        let mut change = schema::testing::create_table(false);
-        if let MetadataChange::CreateTable { spec, .. } = &mut change {
-            spec.name = format!("t{number}");
-        }
-        value = change.apply(&value, ChangeId(1_000 + number)).unwrap();
+        let change = create_table_with(|spec| spec.name = format!("t{number}"));
+        value = change.apply(&value, ChangeId(number)).unwrap();
     }
     for node in &nodes {
         node.service.cluster.install(Snapshot::new(value.clone()).unwrap());

@@ -3,15 +3,14 @@
 use repair::journal::hash_of;
 
 use super::*;
+use crate::fixture::{cell_bytes, commit_synced};
 use crate::peer::TurnRequest;
 use crate::store::journal::TrustRecord;
 
 /// Two nodes with the same 20 000 rows, which trust each other.
 async fn trusting() -> Vec<Node> {
     let nodes = cluster(2, Conflict::Lww).await;
-    for node in &nodes {
-        node.write(0..20_000, 1).await;
-    }
+    write_to_all(&nodes, 0..20_000, 1).await;
     for node in &nodes {
         node.round().await;
     }
@@ -20,13 +19,8 @@ async fn trusting() -> Vec<Node> {
 
 /// Runs a round of each node. Returns the rows that they have read, and checks that they are equal.
 async fn rows_read_by_a_round(nodes: &[Node]) -> u64 {
-    let read = || {
-        nodes
-            .iter()
-            .map(|it| it.engine.maintenance().stats())
-            .map(|it| it.reads + it.rows_read)
-            .sum::<u64>()
-    };
+    let stats = || nodes.iter().map(|it| it.engine.maintenance().stats());
+    let read = || stats().map(|it| it.reads + it.rows_read).sum::<u64>();
     let before = read();
     for node in nodes {
         node.round().await;
@@ -39,9 +33,7 @@ async fn rows_read_by_a_round(nodes: &[Node]) -> u64 {
 #[tokio::test]
 async fn a_round_reads_only_the_rows_of_writes_that_a_peer_has_missed() {
     let nodes = trusting().await;
-    for node in &nodes {
-        node.write(0..1_000, 2).await;
-    }
+    write_to_all(&nodes, 0..1_000, 2).await;
     let before_us = nodes[0].service.clock.wall_us();
     assert_eq!(rows_read_by_a_round(&nodes).await, 0);
     let known = nodes[0].service.completeness()[&nodes[1].host];
@@ -79,21 +71,19 @@ async fn the_saved_journal_of_0_1_4_is_continued_unless_a_later_run_has_committe
     for has_run_since in [false, true] {
         let nodes = cluster(2, Conflict::Lww).await;
         for node in &nodes {
-            node.behind_its_back(0..2_000, Some(&cells(1, "value")));
+            node.behind_its_back(0..2_000, Some(&cell_bytes(1, 1, "value")));
         }
-        let (node, missed, row) = (&nodes[0], Bytes::from(key(7)), cells(2, "missed"));
+        let (node, missed, row) = (&nodes[0], Bytes::from(key(7)), cell_bytes(1, 2, "missed"));
         node.behind_its_back([7], Some(&row));
         let (hash, len) = (hash_of(&missed, &row), u32::try_from(missed.len()).unwrap());
         let entry = [&hash.to_be_bytes()[..], &len.to_be_bytes(), &missed[..]].concat();
         let [own, theirs] = [0, 1].map(|it| nodes[it].commits.store_identity().store);
         let spans = vec![span_of(TABLE_EPOCH, &(Token::MIN..=Token::MAX))];
         let journal = (vec![(entry, 1_u8, 0_u8)], vec![(nodes[1].host, theirs, 0_u8, spans)]);
-        let mut batch = Batch::default();
         let saved = crate::peer::encode(&(own, node.engine.sequence(), journal));
-        batch.put(Family::Local, "journal/1", saved);
-        node.engine.commit(&batch, Durability::Synced).unwrap();
+        commit_synced(node.engine.as_ref(), |batch| batch.put(Family::Local, "journal/1", saved));
         if has_run_since {
-            node.behind_its_back([8], Some(&cells(2, "later")));
+            node.behind_its_back([8], Some(&cell_bytes(1, 2, "later")));
         }
         node.service.resume(node.engine.sequence());
         node.round().await;
@@ -170,7 +160,7 @@ async fn a_few_long_keys_hurry_a_round_before_they_overflow_the_journal() {
     service.resume(0);
     for (number, is_pressing) in [(1, false), (2, true)] {
         let key = RowKey::new(TABLE_EPOCH, Token::MIN, &vec![number; 40_000], &[]);
-        let rows = [(key.into(), cells(1, "value"))].into_iter().collect();
+        let rows = [(key.into(), cell_bytes(1, 1, "value"))].into_iter().collect();
         service.replica.apply(rows, Cause::Write, &Missed::new()).await.unwrap();
         service.seal();
         assert_eq!(service.is_pressing(nodes[1].host), is_pressing);
@@ -213,7 +203,7 @@ async fn a_long_round_shows_what_remains_before_it_ends() {
 async fn sorted_rows_become_a_file_only_where_they_replace_no_row() {
     let node = &cluster(1, Conflict::Lww).await[0];
     let rows: BTreeSet<_> =
-        (0..10_000).map(|it| (Bytes::from(key(it)), cells(1, "value"))).collect();
+        (0..10_000).map(|it| (Bytes::from(key(it)), cell_bytes(1, 1, "value"))).collect();
     let (page, span) =
         (rows.into_iter().collect::<RowList>(), span_of(TABLE_EPOCH, &(Token::MIN..=Token::MAX)));
     let page = page.into_body();
@@ -228,9 +218,7 @@ async fn sorted_rows_become_a_file_only_where_they_replace_no_row() {
 async fn a_copy_reads_each_row_once_and_the_next_copy_only_what_has_changed() {
     let nodes = cluster(3, Conflict::Lww).await;
     let (new, origin, other) = (&nodes[0], &nodes[1], &nodes[2]);
-    for node in [origin, other] {
-        node.write(0..20_000, 1).await;
-    }
+    write_to_all(&nodes[1..], 0..20_000, 1).await;
     other.service.run_session(&other.share(origin), Mode::Repair).await;
     let streaming = Streaming::new(Arc::clone(&new.service));
     let read = |node: &Node| node.engine.maintenance().stats().rows_read;
@@ -242,6 +230,7 @@ async fn a_copy_reads_each_row_once_and_the_next_copy_only_what_has_changed() {
     let after = [origin, other].map(read);
     assert!(after[0] - before[0] < 20_100 && after[1] - before[1] < 100, "{before:?} {after:?}");
     assert!(
-        new.rows() == origin.rows() && new.rows().contains(&(key(2).into(), cells(2, "value")))
+        new.rows() == origin.rows()
+            && new.rows().contains(&(key(2).into(), cell_bytes(1, 2, "value")))
     );
 }

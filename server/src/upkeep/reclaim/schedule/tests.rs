@@ -3,23 +3,22 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use repair::cells::{Expiry, Ranges, Row, WriteStamp};
+use repair::cells::{Expiry, Row, WriteStamp};
 use repair::changes::Cause;
 use repair::tombstone::ConfirmedPart;
-use ring::{HostId, StoreId, Token};
-use schema::testing::{after, create_keyspace, create_table, formed, founded, member};
-use schema::{Alteration, KeyRange, MetadataChange, Order, RowKey, TableEpoch};
+use ring::{HostId, Token};
+use schema::testing::{after, alter_table, create_keyspace, create_table, founded, member};
+use schema::{Alteration, KeyRange, Order, RowKey, TableEpoch};
 
 use super::*;
 use crate::clock::ManualClock;
+use crate::fixture::{
+    cluster_of, deleted_row, open_store, pool_options, range_tombstone, running_replica, with_table,
+};
 use crate::membership::witness::WitnessState;
-use crate::network::TcpNetwork;
 use crate::peer::{Class, Handshake, Hello, Pool, PoolOptions};
 use crate::replica::Fence;
-use crate::replica::StandInQuota;
-use crate::store::commit::{QueueLimits, queue};
 use crate::store::engine::Family;
-use crate::store::open_in_memory;
 use crate::store::simulated::MemoryDisk;
 use crate::upkeep::reclaim::counts::SAVE_PAUSE;
 
@@ -49,27 +48,16 @@ async fn started() -> Arc<Reclaimer> {
 
 #[expect(clippy::disallowed_methods, reason = "the tasks of the test")]
 async fn start_on(disk: &MemoryDisk, clock: Arc<dyn Clock>, age: Duration) -> Arc<Reclaimer> {
-    let opened = open_in_memory(disk, &mut || StoreId(1).0).unwrap();
-    let engine = Arc::clone(&opened.engine);
-    let (handle, commit_loop) = queue(opened, QueueLimits::default(), Faults::NONE).unwrap();
-    tokio::spawn(commit_loop.run());
-    let create = create_keyspace("app", 1);
-    let cluster = Arc::new(Cluster::new(member(1).host));
-    let value = after(founded(1), &[create, create_table(false)]);
-    cluster.install(Snapshot::new(value).unwrap());
-    let pool_options = PoolOptions {
-        connect_timeout: Duration::from_secs(1),
-        frame_bytes_max: 16 << 20,
-        queue_max: 1,
-        check_interval: Duration::from_secs(1),
-        clock: Arc::clone(&clock),
-        network: Arc::new(TcpNetwork::default()),
-    };
-    let pool = Arc::new(Pool::new(Arc::new(Alone), pool_options));
+    let replica = running_replica(open_store(disk, 1));
+    let (engine, handle) = (replica.engine(), replica.commits());
+    let value = after(founded(1), &[create_keyspace("app", 1), create_table(false)]);
+    let cluster = cluster_of(member(1).host, value);
+    let options = PoolOptions { clock: Arc::clone(&clock), ..pool_options() };
+    let pool = Arc::new(Pool::new(Arc::new(Alone), options));
     let witness = Arc::new(Witness {
         cluster: Arc::clone(&cluster),
         commits: handle.clone(),
-        engine: Arc::clone(&engine),
+        engine: Arc::clone(engine),
         fence: Arc::new(Fence::load(engine.as_ref(), handle.clone()).unwrap()),
         clock: Arc::clone(&clock),
         random: Random::seeded(2),
@@ -81,7 +69,7 @@ async fn start_on(disk: &MemoryDisk, clock: Arc<dyn Clock>, age: Duration) -> Ar
         witness,
         peers: Peers { cluster: Arc::clone(&cluster), pool, clock: Arc::clone(&clock) },
         cluster,
-        replica: Arc::new(Replica::new(engine, handle, StandInQuota::up_to(1 << 20))),
+        replica: Arc::new(replica),
         clock,
         random: Random::seeded(1),
         age,
@@ -188,8 +176,7 @@ async fn after_a_crash_no_row_is_read_before_its_time_and_all_garbage_is_purged(
 #[tokio::test(start_paused = true)]
 async fn all_dead_rows_of_a_ring_partition_are_purged_within_two_rounds_of_their_time() {
     let count: usize = std::env::var("PURGED_ROWS").map_or(30_000, |it| it.parse().unwrap());
-    let (reclaimer, mut deleted) = (started().await, Row::default());
-    deleted.delete(1);
+    let (reclaimer, deleted) = (started().await, deleted_row(1));
     let row = |number: usize| (key(&number.to_be_bytes(), b""), Bytes::from(deleted.encode()));
     for first in (0..count).step_by(10_000) {
         let rows = (first..count.min(first + 10_000)).map(row).collect();
@@ -203,10 +190,9 @@ async fn all_dead_rows_of_a_ring_partition_are_purged_within_two_rounds_of_their
     assert_eq!(counters(), [count as u64, 0]);
     tokio::time::sleep(TWO_ROUNDS).await;
     assert_eq!((reclaimer.counts(), counters()), ([count; 2], [0, count as u64]));
-    let read = || reclaimer.parts.replica.engine().maintenance().stats().rows_read;
-    let before = read();
+    let before = reclaimer.rows_read();
     tokio::time::sleep(TWO_ROUNDS).await;
-    assert_eq!(read(), before, "waiting tombstones are not read");
+    assert_eq!(reclaimer.rows_read(), before, "waiting tombstones are not read");
     age().await;
     tokio::time::sleep(Duration::from_mins(1)).await;
     assert_eq!((reclaimer.counts(), counters()), ([0; 2], [0; 2]));
@@ -215,11 +201,7 @@ async fn all_dead_rows_of_a_ring_partition_are_purged_within_two_rounds_of_their
 #[tokio::test(start_paused = true)]
 async fn range_tombstones_are_purged_from_a_partition_that_keeps_getting_new_ones() {
     let (reclaimer, head) = (started().await, key(b"queue", b""));
-    let deleted = |number: u8| {
-        let mut ranges = Ranges::default();
-        ranges.cover(vec![number].into(), Some(vec![number, 9].into()), 100);
-        ranges.encode()
-    };
+    let deleted = |number: u8| range_tombstone(&[number], Some(&[number, 9]), 100).encode();
     for number in 0..3 {
         let row = element(1, Expiry::Never, Some(vec![7])).encode();
         reclaimer.write(key(b"queue", &[number]), row).await;
@@ -261,12 +243,9 @@ async fn a_live_row_is_not_read_until_its_column_is_dropped() {
     let (reclaimer, key) = (started().await, key(b"map", b""));
     reclaimer.write(key.clone(), element(1, Expiry::Never, Some(vec![7; 10])).encode()).await;
     tokio::time::sleep(TWO_ROUNDS).await;
-    assert_eq!(reclaimer.parts.replica.engine().maintenance().stats().rows_read, 0);
+    assert_eq!(reclaimer.rows_read(), 0);
     let alteration = Alteration::Drop { columns: vec!["v".to_owned()], if_exists: false };
-    let (keyspace, name) = ("app".to_owned(), "t".to_owned());
-    reclaimer.install(|it| {
-        after(it, &[MetadataChange::AlterTable { keyspace, name, alteration, if_exists: false }])
-    });
+    reclaimer.install(|it| after(it, &[alter_table("t", alteration)]));
     tokio::time::sleep(TICK_MAX * 2).await;
     assert_eq!(reclaimer.stored(&key), element(1, Expiry::Never, None).encode());
 }
@@ -311,7 +290,7 @@ async fn while_a_member_is_down_nothing_is_dropped_and_the_backlog_is_reported()
 /// members too, which are live.
 async fn started_as_later_replica() -> (Arc<Reclaimer>, BTreeSet<HostId>) {
     let reclaimer = started().await;
-    reclaimer.install(|_| after(formed(), &[create_keyspace("app", 3), create_table(false)]));
+    reclaimer.install(|_| with_table(3));
     let members = BTreeSet::from([1, 2, 3].map(|number| member(number).host));
     reclaimer.parts.cluster.set_alive(members.clone());
     let snapshot = reclaimer.parts.cluster.snapshot().unwrap();

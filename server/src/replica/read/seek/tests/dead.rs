@@ -1,6 +1,7 @@
 //! Tests of runs of dead rows, against a replica without an index.
 
 use super::*;
+use crate::fixture::deleted_row;
 use crate::replica::DeadRun;
 use crate::store::cache::range_index::DEAD_SPAN_ROWS_MAX;
 
@@ -73,8 +74,7 @@ fn a_request_scans_a_limited_number_of_rows_and_the_next_continues() {
 
 #[test]
 fn the_hash_and_the_encoding_of_a_run_are_stable() {
-    let (replica, mut row) = (in_memory(0), Row::default());
-    row.delete(1);
+    let (replica, row) = (in_memory(0), deleted_row(1));
     commit(&replica, |batch| batch.put(Family::Rows, key(0, 7), row.encode()));
     let hash = blake3::hash(&[&23_u64.to_be_bytes()[..], &key(0, 7), &row.encode()].concat());
     assert_eq!(run_at(&replica, Order::Forward, 0).0.hash.to_be_bytes(), hash.as_bytes()[..16]);
