@@ -53,7 +53,8 @@ impl WriteInFlight {
     }
 
     fn size_max(&self) -> usize {
-        self.with_request(|it| self.coordinator.size_max(&self.plan, &it.write)).unwrap_or(usize::MAX)
+        self.with_request(|it| self.coordinator.size_max(&self.plan, &it.write))
+            .unwrap_or(usize::MAX)
     }
 
     /// Reads the rows that the write needs for `purpose`.
