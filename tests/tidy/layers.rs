@@ -138,6 +138,8 @@ fn may_import(from: &str, path: &str) -> bool {
         || from == to
         || WIRING.contains(&from)
         || BASE.contains(&to)
+        // The compiler admits this import only in tests.
+        || to == "fixture"
         || row.is_some_and(|(_, layers)| layers.contains(&to))
 }
 
