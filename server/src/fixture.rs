@@ -184,7 +184,8 @@ pub(crate) fn cluster_of(me: HostId, value: ClusterMetadata) -> Arc<Cluster> {
 
 /// Listens on a free loopback port.
 pub(crate) async fn bind_listener(frame_bytes_max: usize) -> (Listener, SocketAddr) {
-    let (network, any_port) = (TcpNetwork::default(), ([127, 0, 0, 1], 0).into());
+    let network = TcpNetwork::default();
+    let any_port = ([127, 0, 0, 1], 0).into();
     let listener = Listener::bind(&network, any_port, frame_bytes_max).await.unwrap();
     let address = listener.address().unwrap();
     (listener, address)

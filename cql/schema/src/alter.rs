@@ -118,7 +118,8 @@ fn add(
         return Err(ChangeError::TooManyColumns { max: COLUMNS_MAX });
     }
     if table.next_column >= COLUMN_IDS_MAX {
-        let (table, max) = (table.full_name(), COLUMN_IDS_MAX);
+        let table = table.full_name();
+        let max = COLUMN_IDS_MAX;
         return Err(ChangeError::ColumnsUsedUp { table, max });
     }
     let column =

@@ -29,7 +29,8 @@ pub struct Write {
 impl Write {
     /// Returns a write without a context and with the default limits. Its `now` is 0.
     pub fn blind(change: Change, write_time: i64) -> Self {
-        let (context, limits) = (VersionVector::default(), SiblingLimits::default());
+        let context = VersionVector::default();
+        let limits = SiblingLimits::default();
         Self { context, spared: Vec::new(), change, now: 0, write_time, limits }
     }
 

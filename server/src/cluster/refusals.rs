@@ -130,7 +130,8 @@ mod tests {
     #[test]
     fn an_outdated_contact_is_an_obstacle_until_it_stops_or_is_outnumbered() {
         let [me, other] = [1, 2].map(|number| schema::testing::member(number).host);
-        let (cluster, now) = (Cluster::new(me), SystemClock.now());
+        let cluster = Cluster::new(me);
+        let now = SystemClock.now();
         cluster.refusals().note(address(1), RefusalKind::Outdated, "old", now);
         assert_eq!(cluster.outdated_obstacle(now), None, "it is a stranger");
         cluster.note_seed("seed", address(1));
@@ -142,7 +143,8 @@ mod tests {
 
     #[test]
     fn a_refusal_is_logged_once_and_reported_while_it_repeats() {
-        let (refusals, now) = (Refusals::default(), SystemClock.now());
+        let refusals = Refusals::default();
+        let now = SystemClock.now();
         let note = |now| refusals.note(address(1), RefusalKind::ByPeer, "other\ncluster", now);
         let sentence = "10.0.0.1:1 refused a connection from this node: othercluster";
         assert_eq!([note(now), note(now)], [Some(sentence.to_owned()), None]);
@@ -156,7 +158,8 @@ mod tests {
 
     #[test]
     fn many_long_refusals_take_bounded_memory() {
-        let (refusals, now) = (Refusals::default(), SystemClock.now());
+        let refusals = Refusals::default();
+        let now = SystemClock.now();
         for port in 0..640 {
             refusals.note(address(port), RefusalKind::ByThisNode, &"x".repeat(3_000), now);
         }

@@ -243,7 +243,8 @@ impl ReadyWrites {
         row_warnings.add(&written);
         let RowWarnings { texts, is_crowded, is_divided, .. } = row_warnings;
         if is_divided {
-            let (cause, rows) = (WriteError::TooLarge, PartitionWrite::PART_ROWS);
+            let cause = WriteError::TooLarge;
+            let rows = PartitionWrite::PART_ROWS;
             warnings.push(format!("{cause}: they were written {rows} at a time, not atomically"));
         }
         warnings.extend(texts.into_iter().take(WARNINGS_MAX));

@@ -119,7 +119,8 @@ fn pool(local: Arc<dyn Handshake>) -> Pool {
 }
 
 fn pool_of(local: Arc<dyn Handshake>, queue_max: usize) -> Pool {
-    let (frame_bytes_max, check_interval) = (1 << 20, CHECK_INTERVAL);
+    let frame_bytes_max = 1 << 20;
+    let check_interval = CHECK_INTERVAL;
     Pool::new(local, PoolOptions { frame_bytes_max, queue_max, check_interval, ..pool_options() })
 }
 

@@ -51,7 +51,7 @@ pub(crate) enum BulkError {
     Refused(String),
     #[error("nothing was changed")]
     Declined,
-    /// The count at a prompt was 0. This is no error for the user.
+    /// The count at a prompt was 0. `run` reports this as a success.
     #[error("0 rows match, so nothing was changed")]
     NoRows,
     #[error("cannot write the row {key}: {error}")]
@@ -109,7 +109,7 @@ impl BulkRunner<'_> {
             return Err(BulkError::NoRows);
         }
         let question = question(&count_of_rows(rows));
-        // A pasted statement is no answer, and the ones after it must not run without this one.
+        // Other input repeats the question, so that pasted statements cannot run without this one.
         loop {
             write!(io::stderr(), "{} [y/N] ", harmless_lines(&question))?;
             match read_line().await?.trim().to_lowercase().as_str() {

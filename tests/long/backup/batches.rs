@@ -61,7 +61,8 @@ fn every_logged_batch_is_restored_whole_or_not_at_all() -> Result<()> {
              WITH conflict = '{table}'"
         )])?;
     }
-    let (nodes, next) = (cluster.nodes(), &AtomicI32::new(0));
+    let nodes = cluster.nodes();
+    let next = &AtomicI32::new(0);
     let writers = nodes.iter().cycle().take(WRITERS);
     let back_up = |number: usize| {
         let wanted = next.load(Ordering::Relaxed) + 20;

@@ -34,7 +34,8 @@ fn no_node_is_marked_down_while_all_cores_are_busy() -> Result<()> {
         Ok(())
     };
     let step = |writer: &mut Writer<'_>| {
-        let (client, key) = (writer.number, writer.step % 1_000);
+        let client = writer.number;
+        let key = writer.step % 1_000;
         writer.write(&format!("UPDATE app.load SET v = 'client {client}' WHERE k = {key}"));
         writer.read(&format!("SELECT v FROM app.load WHERE k = {key}"));
     };

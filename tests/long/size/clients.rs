@@ -134,7 +134,8 @@ impl Clients {
         chosen: impl Fn(u32) -> (i64, i32, i32, Vec<u8>) + Sync,
         happens: impl FnOnce() -> Result<()>,
     ) -> Result<u32> {
-        let (before, insert) = (self.written(), &self.insert);
+        let before = self.written();
+        let insert = &self.insert;
         let write = async |count: u32| {
             let result = self.session.execute_unpaged(insert, chosen(count)).await;
             self.written.fetch_add(result.is_ok().into(), Ordering::Relaxed);

@@ -18,7 +18,8 @@ fn show(fixture: &Fixture, text: &str, stored: &Siblings) -> DecodedResult {
 
 /// Two versions: an old one with both columns, a new one without `w`.
 fn two_versions(fixture: &Fixture) -> Siblings {
-    let (v, w) = (fixture.column_id("t", "v"), fixture.column_id("t", "w"));
+    let v = fixture.column_id("t", "v");
+    let w = fixture.column_id("t", "w");
     let until = Expiry::At(NOW_US + 1_500_000);
     let old = version(1, &[(v, b"old", Expiry::Never), (w, &[0, 0, 0, 7], until)]);
     row(2, vec![old, version(2, &[(v, b"new", until)])])
@@ -97,7 +98,8 @@ fn a_version_shows_its_write_time_and_writer() {
 #[test]
 fn expired_data_is_not_shown() {
     let fixture = Fixture::new();
-    let (v, w) = (fixture.column_id("t", "v"), fixture.column_id("t", "w"));
+    let v = fixture.column_id("t", "v");
+    let w = fixture.column_id("t", "w");
     let over = Expiry::At(NOW_US);
     let gone = Version { marker: Some(over), ..version(1, &[(v, b"gone", over)]) };
     let part = version(2, &[(v, b"x", Expiry::Never), (w, &[0; 4], over)]);

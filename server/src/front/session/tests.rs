@@ -90,7 +90,8 @@ fn front() -> Arc<Front> {
     let peers = peers_of(&cluster, StoreId(1), ADDRESS);
     let timeouts = Timeouts { read: config.timeouts.read, write: config.timeouts.write };
     let parts = CoordinatorParts { timeouts, ..coordinator_parts(peers.clone(), replica, 1) };
-    let (cache, commits) = (Arc::clone(&parts.metadata_cache), parts.replica.commits().clone());
+    let cache = Arc::clone(&parts.metadata_cache);
+    let commits = parts.replica.commits().clone();
     let seeds = SeedList::new(vec![ADDRESS.to_string()]).unwrap();
     let (proposals, _) = Proposals::new(peers.clone(), cache, commits, Random::seeded(1), seeds);
     let reports = Arc::new(Reports::new(peers));

@@ -154,7 +154,8 @@ async fn after_a_cut_no_batch_is_acknowledged_until_the_pause_ends() {
     const SECOND: Duration = Duration::from_secs(1);
     let log = log(&MemoryDisk::new());
     for (ending, seconds) in [("resume", 1), ("drop", 1), ("deadline", 3)] {
-        let (mut retention, begun) = (log.retain(1 << 20), SystemClock.now());
+        let mut retention = log.retain(1 << 20);
+        let begun = SystemClock.now();
         retention.cut(begun + 3 * SECOND);
         let mut keep = std::pin::pin!(log.keep(host(1), id(1), batch(&[1])));
         assert!(timeout(SECOND, &mut keep).await.is_err(), "{ending}");

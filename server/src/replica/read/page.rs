@@ -188,7 +188,8 @@ mod tests {
     use crate::fixture::{cell_row, range_tombstone};
 
     fn page() -> ReplicaPage {
-        let (row, ranges) = (cell_row(1, 7, "v"), range_tombstone(b"b", None, 5));
+        let row = cell_row(1, 7, "v");
+        let ranges = range_tombstone(b"b", None, 5);
         let rows = ["pa", "pc"].map(|key| (key.into(), RowCopy::Cells(row.clone())));
         ReplicaPage { heads: vec![("p".into(), ranges)], rows: rows.into(), has_more: true }
     }

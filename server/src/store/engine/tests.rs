@@ -17,7 +17,8 @@ fn batch_counts_the_bytes_of_what_it_keeps() {
 
 #[test]
 fn merges_are_folded_into_the_pending_change() {
-    let (older, newer) = (cell_bytes(1, 1, "old"), cell_bytes(1, 2, "new"));
+    let older = cell_bytes(1, 1, "old");
+    let newer = cell_bytes(1, 2, "new");
     let mut both = cell_row(1, 1, "old");
     both.merge(&cell_row(1, 2, "new"));
     let both = Bytes::from(both.encode());

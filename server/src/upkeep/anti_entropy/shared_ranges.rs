@@ -21,7 +21,8 @@ pub(super) struct SharedRanges {
 impl SharedRanges {
     /// Returns `partitions` of the current epoch of `table`.
     pub(super) fn new(table: &Table, peer: HostId, partitions: &[u16]) -> Self {
-        let (table_epoch, partitions) = (table.table_epoch(), partitions.to_vec());
+        let table_epoch = table.table_epoch();
+        let partitions = partitions.to_vec();
         Self { table_epoch, table: table.full_name(), peer, partitions }
     }
 

@@ -39,7 +39,8 @@ struct Query {
 
 fn stored(model: &Model) -> Stored {
     let fixture = fixture();
-    let (v, s) = (fixture.column_id("shared", "v"), fixture.column_id("shared", "s"));
+    let v = fixture.column_id("shared", "v");
+    let s = fixture.column_id("shared", "s");
     let table = fixture.snapshot.table("app", "shared").unwrap();
     let table_epoch = table.table_epoch();
     let mut rows: Vec<(Bytes, RowCopy)> = Vec::new();

@@ -14,7 +14,8 @@ async fn a_write_with_a_short_deadline_does_not_wait_for_one_with_a_long_deadlin
     restarted.coordinator.start_write(restarted.write(), drop);
     // Let the queue's task fall asleep until the long deadline.
     tokio::task::yield_now().await;
-    let (level, forwarded) = (Consistency::One, restarted.receive(SHORT));
+    let level = Consistency::One;
+    let forwarded = restarted.receive(SHORT);
     let response = timeout(WAIT / 2, forwarded).await.expect("its own deadline ends it").unwrap();
     let result: Result<(), WriteError> = postcard::from_bytes(&response).unwrap();
     assert_eq!(result, Err(WriteError::Timeout { level, received: 0, required: 1 }));

@@ -102,7 +102,8 @@ fn a_page_is_stale_if_a_merged_row_is_missing_or_different() {
 
 #[test]
 fn a_repaired_row_includes_the_deletion_by_a_range_tombstone() {
-    let (row, ranges) = (cell_row(1, 1, "v"), range_tombstone(b"", None, 5));
+    let row = cell_row(1, 1, "v");
+    let ranges = range_tombstone(b"", None, 5);
     let living =
         ReplicaPage { rows: vec![("pk".into(), RowCopy::Cells(row))], ..ReplicaPage::default() };
     let covered = ReplicaPage { heads: vec![("p".into(), ranges)], ..ReplicaPage::default() };

@@ -165,7 +165,8 @@ async fn dense_and_sparse_rows_are_held_only_with_their_digests() {
 
 #[tokio::test]
 async fn only_data_that_a_range_tombstone_covers_is_folded_and_ends_its_confirmation() {
-    let (replica, head) = (replica(), key(b""));
+    let replica = replica();
+    let head = key(b"");
     let ranges = Bytes::from(range_tombstone(b"", None, 5).encode());
     replica.put([(head.clone(), ranges.clone()), (key(b"b"), deleted(5)), (key(b"c"), living(9))]);
     // This CQL partition's tombstone does not cover a row of the next one.

@@ -118,7 +118,8 @@ async fn the_stored_form_is_stable() {
 
 #[tokio::test(start_paused = true)]
 async fn a_receipt_stays_until_it_is_old_by_the_clock_of_another_member() {
-    let (replica, cluster) = (Arc::new(replica()), cluster_of(member(1).host, formed()));
+    let replica = Arc::new(replica());
+    let cluster = cluster_of(member(1).host, formed());
     assert_eq!(increment(&replica, key(10), 1).await, Ok(1));
     let age = Duration::from_secs(1);
     for (node, bound_us, left) in [(1, i64::MAX, 1), (2, 1_000_000, 1), (3, 2_000_000, 0)] {

@@ -73,7 +73,9 @@ async fn the_saved_journal_of_0_1_4_is_continued_unless_a_later_run_has_committe
         for node in &nodes {
             node.behind_its_back(0..2_000, Some(&cell_bytes(1, 1, "value")));
         }
-        let (node, missed, row) = (&nodes[0], Bytes::from(key(7)), cell_bytes(1, 2, "missed"));
+        let node = &nodes[0];
+        let missed = Bytes::from(key(7));
+        let row = cell_bytes(1, 2, "missed");
         node.behind_its_back([7], Some(&row));
         let (hash, len) = (hash_of(&missed, &row), u32::try_from(missed.len()).unwrap());
         let entry = [&hash.to_be_bytes()[..], &len.to_be_bytes(), &missed[..]].concat();

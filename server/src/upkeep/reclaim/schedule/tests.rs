@@ -49,7 +49,8 @@ async fn started() -> Arc<Reclaimer> {
 #[expect(clippy::disallowed_methods, reason = "the tasks of the test")]
 async fn start_on(disk: &MemoryDisk, clock: Arc<dyn Clock>, age: Duration) -> Arc<Reclaimer> {
     let replica = running_replica(open_store(disk, 1));
-    let (engine, handle) = (replica.engine(), replica.commits());
+    let engine = replica.engine();
+    let handle = replica.commits();
     let value = after(founded(1), &[create_keyspace("app", 1), create_table(false)]);
     let cluster = cluster_of(member(1).host, value);
     let options = PoolOptions { clock: Arc::clone(&clock), ..pool_options() };
@@ -176,7 +177,8 @@ async fn after_a_crash_no_row_is_read_before_its_time_and_all_garbage_is_purged(
 #[tokio::test(start_paused = true)]
 async fn all_dead_rows_of_a_ring_partition_are_purged_within_two_rounds_of_their_time() {
     let count: usize = std::env::var("PURGED_ROWS").map_or(30_000, |it| it.parse().unwrap());
-    let (reclaimer, deleted) = (started().await, deleted_row(1));
+    let reclaimer = started().await;
+    let deleted = deleted_row(1);
     let row = |number: usize| (key(&number.to_be_bytes(), b""), Bytes::from(deleted.encode()));
     for first in (0..count).step_by(10_000) {
         let rows = (first..count.min(first + 10_000)).map(row).collect();

@@ -74,7 +74,8 @@ fn a_request_scans_a_limited_number_of_rows_and_the_next_continues() {
 
 #[test]
 fn the_hash_and_the_encoding_of_a_run_are_stable() {
-    let (replica, row) = (in_memory(0), deleted_row(1));
+    let replica = in_memory(0);
+    let row = deleted_row(1);
     commit(&replica, |batch| batch.put(Family::Rows, key(0, 7), row.encode()));
     let hash = blake3::hash(&[&23_u64.to_be_bytes()[..], &key(0, 7), &row.encode()].concat());
     assert_eq!(run_at(&replica, Order::Forward, 0).0.hash.to_be_bytes(), hash.as_bytes()[..16]);
