@@ -14,6 +14,8 @@ from timeouts import TIMEOUTS
 import starling
 from package import NODE, LossyProxy, connect, create, db, main
 
+DATA_CENTER = "SELECT data_center FROM system.local"
+
 
 def in_child(function):
     """Calls a function after a fork, and returns the exit status."""
@@ -90,6 +92,18 @@ class Connections(unittest.TestCase):
                 address.disappear()
                 address = Address()
                 self.assertEqual(carts.get("a").n, n)
+
+    def test_a_local_level_avoids_a_remote_replica(self):
+        name = create(mode="lww")
+        with connect() as other:
+            carts = starling.wrap(other.session, retry_for=0).table(name)
+            profile = other.session.cluster.profile_manager.default
+            policy = starling._balancing.unwrapped(profile.load_balancing_policy)
+            self.assertEqual(policy.local_dc, db.execute(DATA_CENTER)[0].data_center)
+            policy.local_dc = "elsewhere"
+            self.assertIsNone(carts.get("a"))
+            local = carts.using(consistency="LOCAL_ONE")
+            self.assertRaisesRegex(starling.NotApplied, "any hosts", local.get, "a")
 
     def test_an_invalid_port_is_named(self):
         for host in f"{NODE}:", f"{NODE}:x", "[::1]:65536":

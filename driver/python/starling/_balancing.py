@@ -25,6 +25,7 @@ class LocalFirstPolicy(RoundRobinPolicy):  # type: ignore[misc]
     def __init__(self, local_dc: str | None) -> None:
         super().__init__()
         self.local_dc = local_dc
+        self._contact_points: list[Host] = []
 
     def populate(self, cluster: Any, hosts: list[Host]) -> None:
         super().populate(cluster, hosts)
@@ -33,6 +34,8 @@ class LocalFirstPolicy(RoundRobinPolicy):  # type: ignore[misc]
     def on_up(self, host: Host) -> None:
         self.local_dc = self.local_dc or host.datacenter
         super().on_up(host)
+
+    on_add = on_up  # scylla-driver reports the first node as a new one.
 
     def distance(self, host: Host) -> Any:
         is_remote = host.datacenter not in (None, self.local_dc)
@@ -49,6 +52,18 @@ class LocalFirstPolicy(RoundRobinPolicy):  # type: ignore[misc]
             if hosts := [host for host in self._live_hosts if self.distance(host) == distance]:
                 first = turn % len(hosts)
                 yield from hosts[first:] + hosts[:first]
+
+    def restrict(
+        self, make_plan: Any, working_keyspace: Any = None, query: Any = None
+    ) -> Iterator[Host]:
+        """Corrects scylla-driver's `TokenAwarePolicy`, which puts remote replicas in any plan."""
+        remote = []
+        for host in make_plan(working_keyspace, query):
+            if self.distance(host) == HostDistance.LOCAL:
+                yield host
+            elif not is_local(query):
+                remote.append(host)
+        yield from remote
 
 
 def is_local(statement: Any) -> bool:

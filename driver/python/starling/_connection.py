@@ -109,7 +109,12 @@ class Connection:
         cluster = self._session.cluster
         control = cluster.control_connection
         try:
-            for endpoint in _resolve(cluster):
+            endpoints = _resolve(cluster)
+            if hasattr(cluster, "_resolve_hostnames"):
+                # scylla-driver dials them itself, but some releases then open no pool.
+                endpoints = iter(())
+                self._session.update_created_pools()
+            for endpoint in endpoints:
                 host, is_new = cluster.add_host(endpoint, signal=False)
                 try:
                     control._set_new_connection(control._try_connect(host))
@@ -165,7 +170,8 @@ def _replace_default_policy(cluster: Cluster, options: Any, local_dc: str | None
         return
     policy = cluster.profile_manager.default.load_balancing_policy
     if getattr(unwrapped(policy), "local_dc", None) == "":  # Or else it was assigned later.
-        policy._child_policy = LocalFirstPolicy(local_dc)
+        child = policy._child_policy = LocalFirstPolicy(local_dc)
+        policy.make_query_plan = partial(child.restrict, policy.make_query_plan)
 
 
 def _prepare(session: Session, router: Router, cql: str) -> PreparedStatement:
@@ -173,6 +179,8 @@ def _prepare(session: Session, router: Router, cql: str) -> PreparedStatement:
     start = partial(send_message, session, PrepareMessage(cql), session.default_timeout)
     reply = router.send(start, None).result().one()
     cluster = session.cluster
+    # Newer releases of scylla-driver require this argument, and the others refuse it.
+    extra = {"is_lwt": reply.is_lwt} if hasattr(reply, "is_lwt") else {}
     prepared = PreparedStatement.from_message(
         query_id=reply.query_id,
         column_metadata=reply.bind_metadata,
@@ -184,6 +192,7 @@ def _prepare(session: Session, router: Router, cql: str) -> PreparedStatement:
         result_metadata=reply.column_metadata,
         result_metadata_id=reply.result_metadata_id,
         column_encryption_policy=cluster.column_encryption_policy,
+        **extra,
     )
     cluster.add_prepared(reply.query_id, prepared)
     return prepared
