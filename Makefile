@@ -12,7 +12,7 @@ SHELL := /bin/bash
 .DELETE_ON_ERROR:
 .PHONY: help playground build shipped package image deny \
     lint unit cluster reference sim planted fuzz docker-test \
-    bench bench-indexes bench-changes bench-lanes bench-parts bench-tail
+    bench bench-indexes bench-changes bench-lanes bench-parts bench-python bench-tail
 
 TARGET := $(or $(CARGO_TARGET_DIR),target)
 RUST := $(shell sed -n 's/^channel = "\(.*\)"/\1/p' rust-toolchain.toml)
@@ -102,8 +102,8 @@ planted: build-deps ## renews the seeds of the planted bugs
 bench: shipped ## runs the benchmarks
 	STARLING=$(abspath $(SHIPPED)) $(BENCH) beside
 
-bench-indexes: build
-	$(BENCH) indexes
+bench-indexes bench-python: bench-%: build
+	$(BENCH) $*
 
 bench-changes bench-lanes: bench-%: shipped
 	STARLING=$(abspath $(SHIPPED)) $(BENCH) $*

@@ -5,7 +5,7 @@ use std::fs;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use harness::python::Python;
+use harness::python::{self, Python};
 use harness::{Cluster, place};
 
 const LIMIT: Duration = Duration::from_mins(5);
@@ -31,6 +31,26 @@ fn a_connection_survives_a_fork_and_new_addresses() -> Result<()> {
 }
 
 #[test]
+fn scylla_driver_can_replace_cassandra_driver() -> Result<()> {
+    run_class_on(1, python::SCYLLA_DRIVER, "package_connections.py", "Connections")
+}
+
+#[test]
+fn typed_tables_write_only_edits_and_read_ranges() -> Result<()> {
+    run_class_on(1, python::DRIVER_WITH_PYDANTIC, "package_typed.py", "Typed")
+}
+
+#[test]
+fn typed_values_come_back_as_they_were_written() -> Result<()> {
+    run_class_on(1, python::DRIVER_WITH_PYDANTIC, "package_values.py", "Values")
+}
+
+#[test]
+fn coroutines_work_beside_waiting_locks_and_followers() -> Result<()> {
+    run_class_on(1, python::DRIVER_WITH_PYDANTIC, "package_typed.py", "Coroutines")
+}
+
+#[test]
 fn a_copy_follows_its_table() -> Result<()> {
     run_class("package.py", "Changes")
 }
@@ -47,7 +67,7 @@ fn a_write_whose_response_is_lost_is_applied_once() -> Result<()> {
 
 #[test]
 fn the_manuals_settings_make_cassandra_driver_repeat_no_write() -> Result<()> {
-    run_class_on(2, "advised_settings.py", "Heartbeats")
+    run_class_on(2, python::DRIVER, "advised_settings.py", "Heartbeats")
 }
 
 #[test]
@@ -78,12 +98,12 @@ fn a_role_logs_in_over_tls() -> Result<()> {
 }
 
 fn run_class(script: &str, class: &str) -> Result<()> {
-    run_class_on(1, script, class)
+    run_class_on(1, python::DRIVER, script, class)
 }
 
 /// Runs one class of tests in a script of `tests/python/`.
-fn run_class_on(nodes: usize, script: &str, class: &str) -> Result<()> {
-    let python = Python::with_starling()?;
+fn run_class_on(nodes: usize, packages: &str, script: &str, class: &str) -> Result<()> {
+    let python = Python::with_starling_and(packages)?;
     let cluster = Cluster::builder("python-package").nodes(nodes).start()?;
     cluster.define_app(1, &[])?;
     let program = place::binary()?.display().to_string();

@@ -216,10 +216,11 @@ class Rows(unittest.TestCase):
         name = create()
         carts = db.table(name, items=CausalSet)
         lww = db.table(create(mode="lww"), items=CausalSet)
+        no = {"keyspace": "missing", **TIMEOUTS}
         for kind, text, call in [
             (ValueError, "siblings table", lambda: lww.change("a", assign(), ttl=9)),
             (ValueError, "invalid table name", lambda: db.table("app.t; DROP TABLE t")),
-            (starling.NotApplied, "no table", lambda: db.table("missing")),
+            (starling.InvalidStatement, "no table", lambda: db.table("missing")),
             (ValueError, "no regular column", lambda: db.table(name, item=max)),
             (ValueError, "needs a map<T, int>", lambda: db.table(name, tags=CausalSet)),
             (ValueError, "needs a set<T>", lambda: db.table(name, items=starling.union)),
@@ -229,7 +230,12 @@ class Rows(unittest.TestCase):
             (TypeError, "needs a set", lambda: carts.change("a", assign(items="tea"))),
             (TypeError, "in place", lambda: carts.change("a", lambda _: Row(n=1))),
             (TypeError, "wrong type", lambda: carts.get(7)),
-            (starling.NotApplied, "counter", lambda: carts.increment("a", n=1)),
+            (starling.InvalidStatement, "instead of %s", lambda: db.execute("SELECT %s", [1])),
+            (starling.InvalidStatement, "Syntax", lambda: db.execute("NO", consistency="one")),
+            (starling.InvalidStatement, "cannot connect", lambda: starling.connect(NODE, **no)),
+            (starling.Unavailable, "cannot connect", lambda: starling.connect(f"{NODE}:1")),
+            (ValueError, r"put\(\) cannot write", lambda: carts.put("a", nope=1)),
+            (starling.InvalidStatement, "counter", lambda: carts.increment("a", n=1)),
             (ValueError, "2 values", lambda: db.execute(f"UPDATE {name} SET n=? WHERE who=?", [1])),
             (ValueError, "consistency level", lambda: starling.wrap(db.session, consistency="X")),
             (ValueError, "invalid ttl", lambda: db.lock("a", ttl=1)),

@@ -230,6 +230,14 @@ class Edits(unittest.TestCase):
         self.assertNotEqual(row, dict(row))
         self.assertEqual((Row(keys=1).keys, [*Row(keys=1).items()]), (1, [("keys", 1)]))
 
+    def test_an_edit_gets_a_plain_dict_if_python_compares_its_keys_rightly(self):
+        columns = "a map<text, frozen<map<bigint, int>>>, b map<timestamp, int>"
+        table = db.table(create(f"k int PRIMARY KEY, {columns}"))
+        table.put(1, a={"x": {1: 1}}, b={-43_283_143_399_089: 1})
+        seen = []
+        table.change(1, lambda row: seen.extend([type(row.a), type(row.a["x"]), row.b.pop(0, 2)]))
+        self.assertEqual(seen, [dict, dict, 2])
+
     def test_unsafe_uses_are_refused_or_logged(self):
         columns = "k int PRIMARY KEY, m map<int, int>"
         name = create(columns)

@@ -18,6 +18,7 @@ import starling
 node, ca_file, password = *sys.argv[1:3], Path(sys.argv[3]).read_text()
 connect = partial(starling.connect, node, tls=ca_file, timeout=30, **TIMEOUTS)
 refused = partial(unittest.TestCase().assertRaisesRegex, starling.NotApplied)
+denied = partial(unittest.TestCase().assertRaisesRegex, starling.PermissionDenied)
 
 with connect(user="admin", password=password) as db, db.lock("creates the table"):
     db.execute("CREATE TABLE app.hits (k int PRIMARY KEY, n counter)")
@@ -27,11 +28,11 @@ with connect(user="admin", password=password) as db, db.lock("creates the table"
     assert any(row.ssl_enabled for row in db.execute("SELECT * FROM system_views.clients"))
 
 refused("closed", db.table, "app.hits")
-refused("incorrect", connect, user="admin", password="wrong")
-refused("requires authentication", connect)
+denied("incorrect", connect, user="admin", password="wrong")
+denied("requires authentication", connect)
 refused("CERTIFICATE_VERIFY_FAILED", connect, tls=ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT))
 
 with connect(user="shop", password="a long password") as db, db.lock("report"):
-    refused("permission", db.execute, "DROP TABLE app.hits")
+    denied("permission", db.execute, "DROP TABLE app.hits")
     db.table("app.hits").increment(1, n=1)
     print(db.table("app.hits").get(1).n)

@@ -1,12 +1,13 @@
-"""The package `starling` and its web shop while nodes are down.
+"""The package `starling` and its examples while nodes are down.
 
-usage: package_outages.py shop|levels|datacenters NODE…
+usage: package_outages.py shop|chat|levels|datacenters NODE…
 
 `tests/long/python_outages.rs` kills, pauses and starts the nodes that this script prints.
 """
 
 import contextlib
 import html
+import json
 import os
 import re
 import shutil
@@ -16,14 +17,13 @@ import subprocess
 import sys
 import time
 import unittest
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, as_completed
+from datetime import datetime
 from http.client import HTTPConnection
 from multiprocessing import get_context
 from pathlib import Path
 from urllib.parse import urlencode
 
-import numpy
-import pandas
 from cassandra.cluster import EXEC_PROFILE_DEFAULT, ExecutionProfile
 from cassandra.policies import DCAwareRoundRobinPolicy, WhiteListRoundRobinPolicy
 from timeouts import TIMEOUTS
@@ -31,7 +31,7 @@ from timeouts import TIMEOUTS
 import starling
 
 SCENARIO, *NODES = sys.argv[1:]
-SHOP = Path(__file__).parents[2] / "driver/python/examples/shop.py"
+EXAMPLES = Path(__file__).parents[2] / "driver/python/examples"
 LOCAL = "SELECT key FROM system.local"
 check = unittest.TestCase()
 
@@ -54,13 +54,15 @@ def in_child(function):
 
 
 @contextlib.contextmanager
-def gunicorn():
-    shutil.copy(SHOP, ".")
+def serving(example, command):
+    """Runs an example in a web server, whose command ends with the listener's descriptor."""
+    source = Path(shutil.copy(EXAMPLES / f"{example}.py", "."))
+    check.assertLess(len(source.read_text().splitlines()), 150)
     with socket.create_server((NODES[0], 0)) as listener:
-        options = f"--preload --workers 2 --threads 4 --timeout 0 --bind fd://{listener.fileno()}"
+        hosts = {f"{example.upper()}_HOSTS": f"{NODES[0]}:9042"}
         server = subprocess.Popen(
-            [sys.executable, "-m", "gunicorn", *options.split(), "shop:app"],
-            env=os.environ | {"SHOP_HOSTS": f"{NODES[0]}:9042", "HOME": os.getcwd()},
+            [sys.executable, "-m", *f"{command}{listener.fileno()} {example}:app".split()],
+            env=os.environ | hosts | {"HOME": os.getcwd()},
             pass_fds=[listener.fileno()],
             stdout=sys.stderr,
         )
@@ -129,9 +131,9 @@ def use_the_forms(customer, db):
 
 
 def shop():
-    check.assertLess(len(SHOP.read_text().splitlines()), 150)
+    gunicorn = "gunicorn --preload --workers 2 --threads 4 --timeout 0 --bind fd://"
     db = starling.connect(NODES[0], **TIMEOUTS)
-    with db, gunicorn() as address, ThreadPoolExecutor(4) as pool:
+    with db, serving("shop", gunicorn) as address, ThreadPoolExecutor(4) as pool:
         use_the_forms(Customer(address, "forms"), db)
         customers = [Customer(address, f"c{number}") for number in range(40)]
 
@@ -140,6 +142,7 @@ def shop():
                 call.result()
 
         add("tea")
+        check.assertNotIn("incomplete", customers[0].send("", {}, 200))
         db.session.cluster.refresh_keyspace_metadata("webshop")
         replicas = db.session.cluster.metadata.get_replicas("webshop", b"c0")
         third, first, second = sorted(NODES.index(host.address) for host in replicas)
@@ -150,9 +153,10 @@ def shop():
         nodes(f"kill {first} {second}")
         # Without the option, this outage refuses some of the carts.
         strict = starling.wrap(db.session, retry_for=2).table("webshop.carts")
-        with check.assertRaisesRegex(starling.NotApplied, "sloppy=True"):
+        with check.assertRaisesRegex(starling.Unavailable, "sloppy=True"):
             for customer in customers:
                 strict.get(customer.name)
+        check.assertIn("your cart may be incomplete", customers[0].send("", {}, 200))
         add("jam", "milk")
         # With all replicas down, the edit of an empty row must not replace what the form has read.
         nodes(f"kill {third}")
@@ -163,7 +167,62 @@ def shop():
         wait_until(lambda: all(it.form()["shown"] == items for it in customers))
 
 
+def check_types():
+    """The checkers find the package through its `py.typed`, as in an application."""
+    right = (EXAMPLES / "chat.py").read_text()
+    os.mkdir("app")
+    Path("app/right.py").write_text(right)
+    Path("app/wrong.py").write_text(right.replace("message.likes.add", "message.lieks.add"))
+    with Path("app/wrong.py").open("a") as wrong:
+        wrong.write("async def f(it: Messages) -> None:\n")
+        wrong.write("    await it.change(1, lambda message: message.txet)\n")
+    for checker in ["mypy", "--strict"], ["pyright", "--pythonpath", sys.executable]:
+        command = [sys.executable, "-m", *checker, "right.py", "wrong.py"]
+        output = subprocess.run(command, cwd="app", text=True, capture_output=True, check=False)
+        errors = re.findall(r'(\w+)\.py:.* error: (?:.*attribute "(\w+)")?', output.stdout)
+        check.assertEqual(errors, [("wrong", "lieks"), ("wrong", "txet")], output)
+
+
+def chat():
+    def call(method, path, body=None):
+        with contextlib.closing(HTTPConnection(*address)) as http:
+            headers = {"Content-Type": "application/json"}
+            http.request(method, f"/rooms/lobby/messages{path}", json.dumps(body), headers)
+            response = http.getresponse()
+            return response.status, json.loads(response.read() or "null")
+
+    def like(who):
+        for path in paths:
+            # Only an acknowledged like counts, so the client repeats the others.
+            while (status := call("PUT", f"{path}/likes/{who}")[0]) == 503:
+                pass
+            check.assertEqual(status, 200)
+
+    check_types()
+    uvicorn = "uvicorn --no-access-log --fd "
+    with serving("chat", uvicorn) as address, ThreadPoolExecutor(100) as pool:
+        sent = [call("POST", "", {"text": str(number)})[1] for number in range(6)]
+        sent.sort(key=lambda it: (datetime.fromisoformat(it["at"]), it["id"]), reverse=True)
+        deleted, *paths = (f"/{it['at']}/{it['id']}" for it in sent)
+        check.assertEqual(call("DELETE", deleted)[0], 204)
+        check.assertEqual(call("PUT", f"{deleted}/likes/late")[0], 404)
+        users = [f"user{number}" for number in range(200)]
+        calls = [pool.submit(like, who) for who in users]
+        next(as_completed(calls)).result()
+        nodes("kill 0")
+        for it in calls:
+            it.result()
+        nodes("start")
+        first = call("GET", "?limit=2")[1]
+        rest = call("GET", "?" + urlencode({"at": first[-1]["at"], "id": first[-1]["id"]}))[1]
+        shown = [it | {"likes": set(it["likes"])} for it in first + rest]
+        check.assertEqual(shown, [it | {"likes": set(users)} for it in sent[1:]])
+
+
 def use_numpy_and_pandas(db):
+    import numpy
+    import pandas
+
     db.execute("CREATE TABLE app.docs (k int PRIMARY KEY, items int, e vector<float, 2>)")
     db.execute("INSERT INTO app.docs (k, items) VALUES (?, ?)", numpy.array([1, 2]))
     docs = db.table("app.docs")
@@ -265,4 +324,4 @@ def datacenters():
 signal.signal(signal.SIGALRM, lambda *_: check.fail("the scenario has timed out"))
 signal.alarm(300)
 assert Path(starling.__file__).resolve().is_relative_to(Path.cwd())
-{"shop": shop, "levels": levels, "datacenters": datacenters}[SCENARIO]()
+{"shop": shop, "chat": chat, "levels": levels, "datacenters": datacenters}[SCENARIO]()

@@ -8,12 +8,9 @@ Start the playground, Compose or the test container, and then:
 
 Open http://127.0.0.1:8000. SHOP_HOSTS names other nodes, as in "db1,db2:9142". The shop has no
 login: a real one takes the customer from its session, and protects its forms against CSRF.
-
-The package's calls block, so an `async` handler runs them in a thread:
-
-    await asyncio.to_thread(carts.change, who, lambda cart: cart.items.add(item), sloppy=True)
 """
 
+import dataclasses
 import os
 import uuid
 
@@ -44,6 +41,20 @@ PAGE = """<!doctype html><title>Shop</title><h1>The cart of {{ who }}</h1><p>{{ 
 </form>"""
 
 OR = "  or  "  # No saved address has two spaces in a row.
+INCOMPLETE = "Some of our servers are down, so your cart may be incomplete."
+
+
+@dataclasses.dataclass
+class Cart:
+    who: str
+    items: set[str]
+    address: str | None
+
+
+@dataclasses.dataclass
+class Order(Cart):
+    id: uuid.UUID
+
 
 app = Flask(__name__)
 db = starling.connect(*os.environ.get("SHOP_HOSTS", "127.0.0.1").split(","), retry_for=15)
@@ -53,8 +64,8 @@ db.execute(f"CREATE KEYSPACE IF NOT EXISTS webshop WITH replication = {replicati
 for statement in TABLES:
     db.execute(statement)
 # The rule shows concurrent addresses side by side, until the customer saves one.
-carts = db.table("webshop.carts", address=lambda values: OR.join(sorted(set(values))))
-orders = db.table("webshop.orders")
+carts = db.table("webshop.carts", Cart, address=lambda values: OR.join(sorted(set(values))))
+orders = db.table("webshop.orders", Order)
 
 
 @app.get("/")
@@ -64,7 +75,9 @@ def home() -> Response:
 
 @app.get("/<who>/")
 def show(who: str, notice: str = "") -> str:
-    cart, context = carts.read(who, sloppy=True)
+    reading = carts.read(who, sloppy=True)
+    cart, context = reading
+    notice = f"{notice} {INCOMPLETE}" if reading.sloppy else notice
     shown = {"items": sorted(cart.items), "address": cart.address or ""} if cart else {}
     return render_template_string(
         PAGE, who=who, notice=notice, context=context, order=uuid.uuid4(), **shown
@@ -89,7 +102,7 @@ def remove(who: str) -> Response:
 
 @app.post("/<who>/address")
 def save_address(who: str) -> Response:
-    def edit(cart: starling.Row) -> None:
+    def edit(cart: Cart) -> None:
         if request.form["address"] != request.form["original"]:
             cart.address = field("address") or None
 
@@ -109,7 +122,7 @@ def checkout(who: str) -> Response:
         return show(who, "Add an item, and save one address."), 409
     if cart.items != set(request.form.getlist("shown")) or cart.address != field("address"):
         return show(who, "The cart has changed. Please check it."), 409
-    orders.put((who, order), items=cart.items, address=cart.address)
+    orders.put(Order(who, cart.items, cart.address, order))
     carts.delete(who, context=context)  # Later additions stay.
     return show(who, f"Thank you. Your order is {order}.")
 

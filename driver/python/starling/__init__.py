@@ -1,25 +1,32 @@
 """A client for the Starling database that merges siblings and retries safely.
 
     db = starling.connect("127.0.0.1")
-    carts = db.table("shop.baskets")
+    carts = db.table("shop.baskets", Basket)  # A dataclass or a pydantic model.
     carts.change("alice", lambda cart: cart.items.add("tea"))
+
+`starling.aio` has the same with coroutines.
 """
 
+from . import aio
 from ._changes import Page
 from ._database import Database, connect, wrap
 from ._errors import (
     Conflict,
     Error,
     InvalidContext,
+    InvalidRow,
+    InvalidStatement,
     LeaseLost,
     LockHeld,
     NotApplied,
     OutcomeUnknown,
+    PermissionDenied,
     PositionLost,
+    Unavailable,
 )
 from ._lock import Lease
-from ._table import Table
-from ._values import CausalSet, Row, Rule, newest, union
+from ._table import Table, TypedTable
+from ._values import CausalSet, Reading, Row, Rule, newest, union
 
 __all__ = [
     "CausalSet",
@@ -27,16 +34,23 @@ __all__ = [
     "Database",
     "Error",
     "InvalidContext",
+    "InvalidRow",
+    "InvalidStatement",
     "Lease",
     "LeaseLost",
     "LockHeld",
     "NotApplied",
     "OutcomeUnknown",
     "Page",
+    "PermissionDenied",
     "PositionLost",
+    "Reading",
     "Row",
     "Rule",
     "Table",
+    "TypedTable",
+    "Unavailable",
+    "aio",
     "connect",
     "newest",
     "union",

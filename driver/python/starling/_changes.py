@@ -11,13 +11,13 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from functools import cached_property
 from itertools import islice
-from typing import Any
+from typing import Any, Generic
 
 from ._errors import NotApplied, PositionLost
 from ._reader import Reader
 from ._requests import PAGE_ROWS, QUORUM_LEVELS, Request, is_invalid, log
 from ._schema import quoted
-from ._values import Row
+from ._values import R, Row
 
 IDLE_PAUSE_S = 0.1
 RETRY_FOR_S = 300
@@ -25,7 +25,7 @@ CONCURRENT_READS = 16
 
 
 @dataclass
-class Page:
+class Page(Generic[R]):
     """Changes for a copy: apply `reset`, `cleared`, `deleted` and `rows`, in this order."""
 
     _reader: Reader = field(repr=False)
@@ -37,15 +37,33 @@ class Page:
     """The partition keys whose rows the copy must drop. The rows that remain follow."""
     deleted: list[tuple[Any, ...]] = field(default_factory=list)
     """The primary keys of deleted rows."""
-    versions: list[list[Row]] = field(default_factory=list)
+    versions: list[list[R]] = field(default_factory=list)
     """The current siblings of each written row."""
     caught_up: bool = False
     """Whether all earlier writes at QUORUM have been delivered."""
 
     @cached_property
-    def rows(self) -> list[Row]:
+    def rows(self) -> list[R]:
         """The written rows, merged by the table's rules."""
-        return [self._reader.resolve(versions) for versions in self.versions]
+        return [*self._reader.readable(getattr(self, "_stored", self.versions))]
+
+
+def typed_page(page: Page[Any]) -> Page[Any]:
+    """Converts a page for a typed table. A row of which no version fits counts as deleted."""
+    reader = page._reader
+    rows: list[list[Row]] = page.versions
+    stored = vars(page)["_stored"] = []
+    page.versions = []
+    for versions in rows:
+        if items := [*reader.readable([it] for it in versions)]:
+            page.versions.append(items)
+        else:
+            page.deleted.append(tuple(versions[0][column] for column in reader.schema.key))
+        if items or len(versions) > 1:
+            stored.append(versions)
+    page.cleared = [*map(reader.model.decode_key, page.cleared)]
+    page.deleted = [*map(reader.model.decode_key, page.deleted)]
+    return page
 
 
 def follow(reader: Reader, position: bytes | None, snapshot: bool) -> Iterator[Page]:

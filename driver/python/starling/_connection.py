@@ -13,7 +13,7 @@ from contextlib import ExitStack, suppress
 from functools import lru_cache, partial
 from typing import Any
 
-from cassandra import DriverException
+from cassandra import AuthenticationFailed, DriverException, InvalidRequest, Unauthorized
 from cassandra.cluster import EXEC_PROFILE_DEFAULT, Cluster, NoHostAvailable, Session
 from cassandra.connection import DefaultEndPoint, EndPoint
 from cassandra.policies import HostDistance
@@ -21,7 +21,7 @@ from cassandra.protocol import PrepareMessage
 from cassandra.query import PreparedStatement, tuple_factory
 
 from ._balancing import LocalFirstPolicy, unwrapped
-from ._errors import NotApplied
+from ._errors import InvalidStatement, NotApplied, PermissionDenied, Unavailable
 from ._stalls import Router, send_message
 
 log = logging.getLogger("starling")
@@ -145,7 +145,7 @@ def open_session(
                 session.set_keyspace(keyspace)
         except (NoHostAvailable, DriverException) as cause:
             hosts = ", ".join(map(str, points))
-            raise NotApplied(f"cannot connect to {hosts}: {cause!r}") from cause
+            raise _failure_class(cause)(f"cannot connect to {hosts}: {cause!r}") from cause
         cleanup.pop_all()
         return session
 
@@ -161,6 +161,15 @@ def contact_point(host: Any) -> Any:
     if not (port.isdecimal() and 0 < int(port) < 65536):
         raise ValueError(f"invalid port in {host!r}: expected a number from 1 to 65535")
     return name.strip("[]"), int(port)
+
+
+def _failure_class(cause: Exception) -> type[NotApplied]:
+    causes = [cause, *(getattr(cause, "errors", None) or {}).values()]
+    if any(isinstance(it, AuthenticationFailed | Unauthorized) for it in causes):
+        return PermissionDenied
+    if any(isinstance(it, InvalidRequest) for it in causes):  # The keyspace is missing.
+        return InvalidStatement
+    return Unavailable
 
 
 def _replace_default_policy(cluster: Cluster, options: Any, local_dc: str | None) -> None:

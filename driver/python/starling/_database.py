@@ -5,7 +5,7 @@ import os
 import ssl
 from collections.abc import Sequence
 from contextlib import AbstractContextManager
-from typing import Any
+from typing import Any, overload
 
 from cassandra.auth import PlainTextAuthProvider
 from cassandra.cluster import Session
@@ -15,8 +15,8 @@ from ._connection import Connection, contact_point, open_session
 from ._lock import DEFAULT_KEYSPACE, Claim, Lease
 from ._reader import Reader
 from ._requests import Client, Request
-from ._table import Table
-from ._values import Row, Rule
+from ._table import Table, TypedTable, open_table
+from ._values import Row, Rule, T
 
 
 class Database(AbstractContextManager["Database"]):
@@ -40,9 +40,16 @@ class Database(AbstractContextManager["Database"]):
     def session(self) -> None:
         self._assigned_session = None
 
-    def table(self, name: str, /, **rules: Rule) -> Table:
-        """Opens a table or a view. Each rule merges the concurrent values of one column."""
-        return Table(Reader(self._client, name, rules))
+    @overload
+    def table(self, name: str, /, **rules: Rule) -> Table: ...
+    @overload
+    def table(self, name: str, cls: type[T], /, **rules: Rule) -> TypedTable[T]: ...
+    def table(self, name: str, cls: Any = None, /, **rules: Rule) -> Any:
+        """Opens a table or a view, whose rows are objects of a dataclass or a pydantic model.
+
+        Without a class, they are `Row`s. Each rule merges the concurrent values of one column.
+        """
+        return open_table(Reader(self._client, name, cls, rules))
 
     def lock(
         self,

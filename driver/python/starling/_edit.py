@@ -6,6 +6,8 @@ and fields stay.
 
 from collections.abc import Callable, Hashable, Mapping
 from dataclasses import dataclass, field
+from itertools import compress
+from operator import not_
 from typing import Any
 
 from ._requests import log
@@ -25,6 +27,13 @@ class Assignments:
     def add(self, column: str, operation: str, value: Any) -> None:
         self.terms.append((column, operation, value))
 
+    def take(self, columns: set[str]) -> "Assignments":
+        """Removes and returns the terms that assign these columns as a whole."""
+        is_taken = [c in columns and operation == " = ?" for c, operation, _ in self.terms]
+        taken = Assignments([*compress(self.terms, is_taken)])
+        self.terms = [*compress(self.terms, map(not_, is_taken))]
+        return taken
+
     def clause(self) -> tuple[str, list[Any]]:
         """Returns the SET clause, and its values."""
         text = ", ".join(quote(column) + operation for column, operation, _ in self.terms)
@@ -34,8 +43,9 @@ class Assignments:
 class Edit:
     """A row before and after an edit. Refuses an edit that a write would drop."""
 
-    def __init__(self, schema: Schema, old: Row, function: Callable[[Row], object]) -> None:
+    def __init__(self, schema: Schema, old: Row, function: Callable[[Row], object], method: str):
         self.schema = schema
+        self._method = method
         self.old = old
         self.row = row = Row(**{c: editable(schema.kinds[c], old[c]) for c in old})
         result = function(row)
@@ -84,7 +94,7 @@ class Edit:
     def _refuse(self, columns: set[str]) -> None:
         if columns:
             names = quoted(sorted(columns))
-            raise ValueError(f"change() cannot write {names}, only {self.schema.writable}")
+            raise ValueError(f"{self._method}() cannot write {names}, only {self.schema.writable}")
 
     def _normalized(self, column: str) -> Any:
         value = plain(self.row[column])
@@ -114,7 +124,7 @@ class Edit:
         result.update(wanted - set(result))
         if self.schema.mode == "merge":
             # An even count could hide a concurrent addition, so a removal deletes the key.
-            was = editable(self.schema.kinds[column], self.old[column].counts)
+            was = editable(self.schema.kinds[column], self.old[column]).counts
             counts = {key: n for key, n in counts.items() if n % 2 or n == was.get(key)}
         return CausalSet.from_counts(counts)
 

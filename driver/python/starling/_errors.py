@@ -1,8 +1,7 @@
 """The exceptions. That of a failed request has cassandra-driver's as its `__cause__`."""
 
 from collections.abc import Sequence
-
-from ._values import Row
+from typing import Any
 
 
 class Error(Exception):
@@ -11,6 +10,18 @@ class Error(Exception):
 
 class NotApplied(Error):
     """The call failed and wrote nothing, so it is safe to repeat."""
+
+
+class InvalidStatement(NotApplied):
+    """The statement has a syntax error, or does not fit the schema. A repetition fails too."""
+
+
+class PermissionDenied(NotApplied):
+    """The login has failed, or its role lacks a permission."""
+
+
+class Unavailable(NotApplied):
+    """Too few nodes have responded. A later repetition may succeed."""
 
 
 class InvalidContext(NotApplied, ValueError):
@@ -24,10 +35,18 @@ class OutcomeUnknown(Error):
 class Conflict(Error):
     """The `versions` of a row differ in `columns` that have no rule. Nothing was written."""
 
-    def __init__(self, message: str, columns: Sequence[str] = (), versions: Sequence[Row] = ()):
+    def __init__(self, message: str, columns: Sequence[str] = (), versions: Sequence[Any] = ()):
         super().__init__(message)
         self.columns = columns
         self.versions = versions
+
+
+class InvalidRow(Error):
+    """The row with this `key` does not fit the table's class. Nothing was written."""
+
+    def __init__(self, message: str, key: tuple[Any, ...] = ()):
+        super().__init__(message)
+        self.key = key
 
 
 class LockHeld(Error):

@@ -48,6 +48,8 @@ class Claim:
         self._set_owner = f"UPDATE {self._table} USING TTL ? SET owner = ? WHERE name = ?"
         self._name = name
         self._owner = _new_owner()
+        self.abandoned = threading.Event()
+        """Ends the wait for the lock, as if its time had passed."""
         self._ttl = math.ceil(ttl)
         # The margin allows for clock skew between the nodes.
         self._usable_s = self._ttl - max(self._ttl / 10, 1)
@@ -99,10 +101,11 @@ class Claim:
             if is_ours and time.monotonic() - sent_at < slowest_s:
                 return Lease(token, sent_at + self._usable_s)
             # A claim can lose against a delayed attempt of its own, which the next read shows.
-            if owner not in (None, self._owner) and time.monotonic() >= give_up_at:
+            gives_up = time.monotonic() >= give_up_at or self.abandoned.is_set()
+            if owner not in (None, self._owner) and gives_up:
                 raise LockHeld(f"another client holds the lock {self._name!r} (owner {owner})")
             attempts.deadline = time.monotonic() + self._client.retry_for
-            attempts.pause()
+            attempts.pause(self.abandoned)
 
     def _claim(self, last: int | None, token: int) -> bool:
         # `TTL 0` keeps the token even if the table has a default TTL.

@@ -2,17 +2,27 @@
 
 import re
 import time
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from copy import copy
 from dataclasses import dataclass
 from itertools import chain, groupby, islice, zip_longest
 from typing import Any, NamedTuple
 
-from ._errors import Conflict, NotApplied
-from ._requests import Client, Request, is_invalid, is_level_impossible, is_unavailable
+from ._errors import Conflict, InvalidRow, NotApplied
+from ._model import ClassModel, Model
+from ._requests import (
+    PAGE_ROWS,
+    Client,
+    Request,
+    is_invalid,
+    is_level_impossible,
+    is_unavailable,
+    log,
+)
 from ._schema import Schema, parse_name, quote, quoted, where
 from ._serialized import fields, serialized
-from ._values import CausalSet, Row, Rule, merge, newest, union
+from ._values import CausalSet, Row, Rule, newest, union
 
 SCHEMA_AGE_MAX_S = 10
 
@@ -30,6 +40,8 @@ class StoredRow(NamedTuple):
     """The latest timestamp of each column that has a value, in a last-write-wins table."""
     coordinator: Any = None
     """The node that has responded, and so is the least likely to stall the next request."""
+    is_sloppy: bool = False
+    """Whether the read could not meet the client's level."""
 
 
 @dataclass
@@ -39,15 +51,18 @@ class _LoadedSchema:
 
 
 class Reader:
-    """A table's schema and rules."""
+    """A table's schema, rules and model."""
 
-    def __init__(self, client: Client, name: str, rules: dict[str, Rule], is_static: bool = False):
+    def __init__(
+        self, client: Client, name: str, cls: Any, rules: dict[str, Rule], is_static: bool = False
+    ) -> None:
         self.client = client
         self.rules = rules
         self._name = parse_name(name, client.connection.keyspace)
         self._loaded = _LoadedSchema(Schema.load(client, self._name, is_static), time.monotonic())
         for column, rule in rules.items():
             self._check(column, rule)
+        self.model = Model() if cls is None else ClassModel(self.schema, cls, rules)
 
     @property
     def schema(self) -> Schema:
@@ -75,12 +90,13 @@ class Reader:
             raise ValueError(f"sloppy could undo writes to {self.schema.name}: {danger}")
         for level in dict.fromkeys([self.client.consistency, "ONE"]):
             try:
-                return self.at(level).read(key, since=since, waits_for_nodes=False)
+                seen = self.at(level).read(key, since=since, waits_for_nodes=False)
+                return seen._replace(is_sloppy=level != self.client.consistency)
             except NotApplied as error:
                 if not (is_unavailable(error) or is_level_impossible(error.__cause__)):
                     raise
                 self.client.warn([f"a sloppy read of {self.schema.name} may be old or empty"])
-        return StoredRow(self.schema, [])
+        return StoredRow(self.schema, [], is_sloppy=True)
 
     def sloppy_danger(self) -> str | None:
         """Says why the edit of an empty row would replace values that it has not read."""
@@ -97,14 +113,21 @@ class Reader:
         retry_for: float = 0,
         since: bytes | None = None,
         waits_for_nodes: bool = True,
+        clauses: str = "",
+        values: Sequence[Any] = (),
+        page_rows: int = PAGE_ROWS,
     ) -> Iterator[StoredRow]:
-        """Reads the matching rows. If there is none, it yields one without versions."""
+        """Reads the matching rows. If there is none, it yields one without versions.
+
+        `clauses` continue the statement after its equalities, and `values` are theirs.
+        """
         schema = self.schema
         extras = self._extras(schema, is_by_key=equal.keys() == set(schema.key))
         calls = (f"{function}({column and quote(column)})" for function, column in extras)
         selectors = "DISTINCT " * schema.is_static + ", ".join([quoted(schema.types), *calls])
-        cql = f"SELECT {selectors} FROM {schema.name} {where(equal)}"
-        request = Request(cql, [*equal.values()], waits_for_nodes=waits_for_nodes)
+        cql = f"SELECT {selectors} FROM {schema.name} {where(equal)}{clauses}"
+        bound = [*equal.values(), *values]
+        request = Request(cql, bound, page_rows=page_rows, waits_for_nodes=waits_for_nodes)
         if since:
             request.cql += " USING CONTEXT ?"
             request.values = [*request.values, since]
@@ -117,7 +140,9 @@ class Reader:
         if time.monotonic() - self._loaded.at > SCHEMA_AGE_MAX_S:
             self.reload(request.coordinator)
         if self.schema != schema:
-            yield from self.select(equal, retry_for, since, waits_for_nodes)
+            yield from self.select(
+                equal, retry_for, since, waits_for_nodes, clauses, values, page_rows
+            )
             return
         schema.kinds.update(zip(schema.types, request.kinds, strict=False))
 
@@ -131,6 +156,23 @@ class Reader:
             yield found._replace(coordinator=request.coordinator)
         if not first:
             yield StoredRow(schema, [], coordinator=request.coordinator)
+
+    def find(self, equal: dict[str, Any]) -> Iterator[list[Row]]:
+        """Yields the versions of the rows that have these values after their merge."""
+        for found in self.select(equal):
+            versions = found.versions
+            if found.is_partial:
+                versions = self.read({c: versions[0][c] for c in found.schema.key}).versions
+            # A filter on a regular column has matched one version, and the rule may take another.
+            filtered = [c for c in equal if c in found.schema.types and c not in found.schema.key]
+            if versions and filtered:
+                matched = Row(**{column: found.versions[0][column] for column in filtered})
+                with suppress(InvalidRow):  # `readable` logs it.
+                    versions = [self.resolve(versions)]
+                if found.schema.differing(matched, versions[:1]):
+                    continue
+            if versions:
+                yield versions
 
     def versions_or_empty(self, seen: StoredRow, key: dict[str, Any]) -> list[Row]:
         return seen.versions or [self.decode(seen.schema, map(key.get, seen.schema.types))]
@@ -146,9 +188,25 @@ class Reader:
             row[column] = value
         return row
 
+    def merged(self, versions: list[Row]) -> Any:
+        """Returns what the application gets for a row."""
+        return self.model.decode(self.resolve(versions))
+
+    def readable(self, rows: Iterable[list[Row]]) -> Iterator[Any]:
+        """Merges the versions of each row. Skips and logs the rows that do not fit the model."""
+        for versions in rows:
+            try:
+                item = self.merged(versions)
+            except InvalidRow as error:
+                log.warning("skipping a row: %s", error)
+            else:
+                yield item
+
     def resolve(self, versions: list[Row], replaced: Collection[str] = ()) -> Row:
         """Merges versions. The `replaced` columns need no rule, but a `CausalSet` its counts."""
         row = Row(**vars(versions[0]))
+        if len(versions) == 1:
+            return row
         columns = self.schema.differing(row, versions[1:])
         columns = [c for c in columns if c not in replaced or self.rules.get(c) is CausalSet]
         if unruled := [column for column in columns if column not in self.rules]:
@@ -157,14 +215,24 @@ class Reader:
                 f"the {len(versions)} versions of the row {key} in {self.schema.name} differ in "
                 f"{quoted(unruled)}: give db.table() a rule for each of these columns"
             )
-            raise Conflict(message, unruled, versions)
+            raise Conflict(message, unruled, [*self.readable([it] for it in versions)])
         for column in columns:
             values = [version[column] for version in versions]
             if self.schema.mode == "merge":
                 kind = self.schema.kinds.get(column)
                 values = [*{serialized(kind, value): value for value in values}.values()]
-            row[column] = merge(self.rules[column], values)
+            row[column] = self.model.merge(self.rules[column], column, versions, values)
         return row
+
+    def longest_ttl(self, key: dict[str, Any], columns: Iterable[str], least: int) -> int:
+        """Returns the longest TTL of these columns in any sibling, which is 0 for no expiry."""
+        pairs = ", ".join(f"{quote(column)}, ttl({quote(column)})" for column in columns)
+        selectors = "DISTINCT " * self.schema.is_static + pairs
+        cql = f"SELECT {selectors} FROM {self.schema.name} {where(key)}"
+        rows = self.client.rows(Request(cql, [*key.values()]))
+        cells = (cell for row in rows for cell in zip(row[::2], row[1::2], strict=True))
+        ttls = [ttl for value, ttl in cells if value is not None]
+        return 0 if None in ttls else max([least, *ttls])
 
     def _extras(self, schema: Schema, is_by_key: bool) -> list[tuple[str, str]]:
         """Returns the functions to select beside the columns, each with its argument."""

@@ -8,6 +8,7 @@ import logging
 import math
 import random
 import re
+import threading
 import time
 from collections.abc import Iterator, Mapping, Sequence
 from copy import copy
@@ -22,7 +23,15 @@ from cassandra.policies import FallthroughRetryPolicy
 from cassandra.query import SimpleStatement
 
 from ._connection import Connection
-from ._errors import Error, InvalidContext, NotApplied, OutcomeUnknown
+from ._errors import (
+    Error,
+    InvalidContext,
+    InvalidStatement,
+    NotApplied,
+    OutcomeUnknown,
+    PermissionDenied,
+    Unavailable,
+)
 from ._history import History
 from ._values import decoded
 
@@ -39,7 +48,8 @@ _BUSY = (
     cassandra.ReadFailure,
     protocol.OverloadedErrorMessage,
 )
-_NOT_APPLIED = (*_BUSY, cassandra.RequestValidationException, protocol.RequestValidationException)
+_INVALID = (cassandra.RequestValidationException, protocol.RequestValidationException)
+_NOT_APPLIED = (*_BUSY, *_INVALID)
 _TRANSIENT = (
     *_BUSY,
     cassandra.WriteTimeout,
@@ -51,6 +61,7 @@ _TRANSIENT = (
 # After these errors, another coordinator may succeed.
 _OF_NODE = (*_NOT_READY, cassandra.OperationTimedOut, cassandra.Unavailable)
 _BAD_CONTEXT = re.compile('message="(expired context|context not accepted)')
+_FORMAT_MARKER = re.compile(r"%(\(\w+\))?s\b")
 
 
 @dataclass
@@ -62,6 +73,7 @@ class Request:
     consistency: str | None = None
     timeout: float | None = None
     paging_state: bytes | None = None
+    page_rows: int = PAGE_ROWS
     waits_for_nodes: bool = True
     """Whether `Unavailable` is retried."""
     kinds: Sequence[Any] = ()
@@ -99,9 +111,9 @@ class Attempts:
         else:
             raise error
 
-    def pause(self) -> None:
-        """Sleeps with exponential backoff and jitter."""
-        time.sleep(random.uniform(0, self._pause_max_s))
+    def pause(self, until: threading.Event | None = None) -> None:
+        """Sleeps with exponential backoff and jitter, or until the event is set."""
+        (until.wait if until else time.sleep)(random.uniform(0, self._pause_max_s))
         self._pause_max_s = min(2 * self._pause_max_s, 0.5)
 
 
@@ -188,7 +200,7 @@ class Client:
                 raise InvalidContext(str(cause)) from cause
             is_partial = "partitions are written)" in str(cause)
             if is_read or (isinstance(cause, _NOT_APPLIED) and not is_partial):
-                raise NotApplied(str(cause)) from cause
+                raise _refusal(cause, request.cql) from cause
             raise OutcomeUnknown(str(cause)) from cause
         warnings = future.warnings or []
         if "USING CONTEXT" in request.cql:  # The next change merges the siblings.
@@ -213,7 +225,7 @@ class Client:
         statement.consistency_level = levels.name_to_value[request.consistency or self.consistency]
         statement.serial_consistency_level = levels.SERIAL
         statement.retry_policy = FallthroughRetryPolicy()
-        statement.fetch_size = PAGE_ROWS
+        statement.fetch_size = request.page_rows
         return statement
 
     def prepare(self, cql: str) -> Any:
@@ -222,7 +234,7 @@ class Client:
             return self.connection.prepare(cql, keyspace)
         except Exception as cause:
             self.connection.redial()
-            raise NotApplied(str(cause)) from cause
+            raise _refusal(cause, cql) from cause
 
     def _bind(self, request: Request) -> Any:
         prepared = self.prepare(request.cql)
@@ -254,7 +266,19 @@ def is_level_impossible(cause: BaseException | None) -> bool:
     return isinstance(cause, cassandra.Unavailable) and "can never be met" in str(cause)
 
 
+def _refusal(cause: Exception, cql: str) -> NotApplied:
+    """Returns the error of a request that has written nothing."""
+    if isinstance(cause, cassandra.Unauthorized):
+        return PermissionDenied(str(cause))
+    if isinstance(cause, protocol.SyntaxException) and _FORMAT_MARKER.search(cql):
+        return InvalidStatement(f"{cause}; mark a value with ? instead of %s")
+    if isinstance(cause, _INVALID):
+        return InvalidStatement(str(cause))
+    return (Unavailable if isinstance(cause, _TRANSIENT) else NotApplied)(str(cause))
+
+
 def _level(name: str) -> str:
-    if name not in cassandra.ConsistencyLevel.name_to_value:
+    level = name.upper() if isinstance(name, str) else name
+    if level not in cassandra.ConsistencyLevel.name_to_value:
         raise ValueError(f"unknown consistency level {name!r}: use a name like 'QUORUM'")
-    return name
+    return level

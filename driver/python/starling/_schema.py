@@ -7,7 +7,7 @@ from typing import Any
 
 from cassandra.cqltypes import UserType
 
-from ._errors import NotApplied
+from ._errors import InvalidStatement, NotApplied
 from ._requests import Attempts, Client, Request
 from ._serialized import same, serialized
 from ._values import Row
@@ -27,6 +27,8 @@ class Schema:
     partition_key: list[str]
     key: list[str]
     types: dict[str, str]
+    is_descending: dict[str, bool]
+    """The direction of each clustering column."""
     kinds: dict[str, Any] = field(default_factory=dict, compare=False)
     """cassandra-driver's types. Each read refreshes them, because of `ALTER TYPE`."""
 
@@ -40,21 +42,27 @@ class Schema:
         options = select("conflict, sloppy_quorum FROM system_views.tables")
         if not options and select("view_name FROM system_schema.views", "view"):
             options = [("view", False)]
-        columns = sorted(select("position, column_name, kind, type FROM system_schema.columns"))
+        selectors = "position, column_name, kind, type, clustering_order"
+        columns = sorted(select(f"{selectors} FROM system_schema.columns"))
         if not options or not columns:
-            raise NotApplied(f"there is no table {table}")
+            raise InvalidStatement(f"there is no table {table}")
         if client.definitions.setdefault(table, (options, columns)) != (options, columns):
             client.connection.prepare.cache_clear()
             client.definitions[table] = (options, columns)
         partition_key, clustering, others = (
-            {column: cql_type for _, column, kind, cql_type in columns if kind == wanted}
+            {column: cql_type for _, column, kind, cql_type, _ in columns if kind == wanted}
             for wanted in ("partition_key", "clustering", "static" if is_static else "regular")
         )
         if is_static and not others:
             raise ValueError(f"{table} has no static columns")
         key = partition_key if is_static else partition_key | clustering
         mode, is_sloppy = options[0]
-        schema = cls(table, mode, is_sloppy, is_static, [*partition_key], [*key], key | others)
+        orders = {column: order for _, column, _, _, order in columns}
+        is_descending = {c: orders[c] == "desc" for c in key if c in clustering}
+        types = key | others
+        schema = cls(
+            table, mode, is_sloppy, is_static, [*partition_key], [*key], types, is_descending
+        )
         schema._load_kinds(client)
         return schema
 
@@ -68,6 +76,10 @@ class Schema:
                 attempts.failed(error)
 
     @property
+    def clustering(self) -> list[str]:
+        return [*self.is_descending]
+
+    @property
     def writable(self) -> list[str]:
         return [c for c in self.types if c not in self.key and self.types[c] != "counter"]
 
@@ -75,13 +87,15 @@ class Schema:
     def has_contexts(self) -> bool:
         return self.mode in ("siblings", "merge")
 
-    def bind_key(self, key: Any) -> dict[str, Any]:
-        """Names the parts of a primary key, which is a tuple if it has several columns."""
-        parts = (key,) if len(self.key) == 1 else key
-        is_complete = isinstance(parts, tuple) and len(parts) == len(self.key)
+    def bind_key(self, key: Any, is_partition: bool = False) -> dict[str, Any]:
+        """Names the parts of a primary or partition key, which is a tuple if it has several."""
+        columns = self.partition_key if is_partition else self.key
+        parts = (key,) if len(columns) == 1 else key
+        is_complete = isinstance(parts, tuple) and len(parts) == len(columns)
         if not is_complete or any(part is None for part in parts):
-            raise ValueError(f"the key of {self.name} is ({quoted(self.key)}), not {key!r}")
-        return dict(zip(self.key, parts, strict=True))
+            name = "partition key" if is_partition else "key"
+            raise ValueError(f"the {name} of {self.name} is ({quoted(columns)}), not {key!r}")
+        return dict(zip(columns, parts, strict=True))
 
     def has_elements(self, column: str) -> bool:
         """Whether the nodes merge this column element by element."""

@@ -17,7 +17,9 @@ from cassandra import cqltypes
 
 from ._values import CausalSet, stored
 
-_PROTOCOL_VERSION = 4
+PROTOCOL_VERSION = 4
+TEXTS = "ascii", "text", "varchar"
+INTEGERS = "tinyint", "smallint", "int", "bigint", "varint"
 
 
 def serialized(kind: Any, value: Any, is_key: bool = False) -> Hashable:
@@ -29,7 +31,7 @@ def serialized(kind: Any, value: Any, is_key: bool = False) -> Hashable:
         if not kind.subtypes or isinstance(value, str):
             if is_key and kind is cqltypes.DecimalType:  # 1.0 and 1.00 are the same key.
                 return Decimal(value)
-            return bytes(kind.serialize(value, _PROTOCOL_VERSION))
+            return bytes(kind.serialize(value, PROTOCOL_VERSION))
         if issubclass(kind, cqltypes.TupleType):
             parts = zip(kind.subtypes, fields(kind, value), strict=True)
             return tuple(serialized(of_part, part, is_key) for of_part, part in parts)
@@ -68,13 +70,13 @@ def editable(kind: Any, value: Any) -> Any:
     """Returns a deep copy, whose sets and maps find a key by its serialized form."""
     if isinstance(value, CausalSet):
         copy = CausalSet[Any]()
-        copy.counts = editable(kind, value.counts)
+        copy.counts = EditedMap(deepcopy(value.counts), _key_interner(kind))
         return copy
     if isinstance(value, set) and issubclass(kind, cqltypes.SetType):
-        return EditedSet(deepcopy(value), _interner(kind.subtypes[0]))
+        return EditedSet(deepcopy(value), _key_interner(kind))
     if isinstance(value, dict) and issubclass(kind, cqltypes.MapType):
         items = {deepcopy(key): editable(kind.subtypes[1], item) for key, item in value.items()}
-        return EditedMap(items, _interner(kind.subtypes[0]))
+        return items if has_plain_keys(kind) else EditedMap(items, _key_interner(kind))
     if isinstance(value, list) and issubclass(kind, cqltypes.ListType):
         return [editable(kind.subtypes[0], element) for element in value]
     if isinstance(value, tuple) and issubclass(kind, cqltypes.TupleType):
@@ -94,10 +96,19 @@ def plain(value: Any) -> Any:
     return value.tolist() if is_numeric else value
 
 
-def _interner(kind: Any) -> Callable[[Any], Any]:
-    """Returns a function that maps all forms of a key to the first one that it has seen."""
+def has_plain_keys(kind: Any) -> bool:
+    """Whether Python compares the keys of this map type as the nodes do."""
+    return kind.subtypes[0].typename in (*TEXTS, *INTEGERS)
+
+
+def interner(form: Callable[[Any], Hashable]) -> Callable[[Any], Any]:
+    """Returns a function that maps all keys with one form to the first that it has seen."""
     first: dict[Hashable, Any] = {}
-    return lambda key: first.setdefault(serialized(kind, key, is_key=True), key)
+    return lambda key: first.setdefault(form(key), key)
+
+
+def _key_interner(kind: Any) -> Callable[[Any], Any]:
+    return interner(lambda key: serialized(kind.subtypes[0], key, is_key=True))
 
 
 class EditedSet(set[Any]):

@@ -4,29 +4,38 @@ Invariant: a write carries the context of a read that returned all versions of t
 replaces only what was merged.
 """
 
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import contextmanager
 from copy import copy
-from typing import Any
+from itertools import islice
+from typing import TYPE_CHECKING, Any, Generic, Literal, overload
 
-from ._changes import Page, follow
+from ._bulk import Prepared, write_all
+from ._changes import Page, follow, typed_page
 from ._edit import Edit
 from ._errors import Error, InvalidContext, NotApplied
 from ._history import History, RowHistory
+from ._model import ClassModel, Editor
+from ._ranges import Range, parse_bound
 from ._reader import Reader, StoredRow
 from ._requests import Attempts, Request, is_invalid, is_unavailable, log
 from ._schema import quote, where
-from ._values import CausalSet, Row, Rule, newest, stored, union
+from ._store import Options, store
+from ._values import CausalSet, R, Reading, Row, Rule, T, newest
 from ._write import Write
 
+if TYPE_CHECKING:
+    from typing_extensions import Self
 
-class Table:
-    """A table with its rules; see `Database.table`. A key of several columns is a tuple."""
+
+class BaseTable(Generic[R]):
+    """What typed and untyped tables share. A key of several columns is a tuple."""
 
     def __init__(self, reader: Reader) -> None:
         self._reader = reader
         self._client = reader.client
-        self._edits_only = False
+        self._is_typed = isinstance(reader.model, ClassModel)
+        self._edits_only = self._is_typed
         self._is_sloppy = False
         self._ttl: int | None = None
         self._history: History | None = None
@@ -39,13 +48,15 @@ class Table:
         sloppy: bool | None = None,
         ttl: int | None = None,
         causal: bool | None = None,
-    ) -> "Table":
+    ) -> "Self":
         """Returns a handle with other options. It sends no request.
 
         With `edits_only`, `change` writes only its edit to a siblings table too. `sloppy` and `ttl`
         are as in `change`. With `causal`, a read by key includes the handle's earlier reads and
         writes of that row, at any level.
         """
+        if self._is_typed and edits_only is False:
+            raise ValueError("a typed table always writes only edits: put() writes all fields")
         table = copy(self)
         table._reader = self._reader.at(consistency)
         table._client = table._reader.client
@@ -58,77 +69,125 @@ class Table:
             table._history = (self._history or History()) if causal else None
         return table
 
-    def static(self, /, **rules: Rule) -> "Table":
+    @overload
+    def static(self, /, **rules: Rule) -> "Table": ...
+    @overload
+    def static(self, cls: type[T], /, **rules: Rule) -> "TypedTable[T]": ...
+    def static(self, cls: Any = None, /, **rules: Rule) -> Any:
         """Opens the static columns, as a table whose key is the partition key."""
-        table = self.using(edits_only=True)
-        table._reader = Reader(self._client, self._reader.schema.name, rules, is_static=True)
+        reader = Reader(self._client, self._reader.schema.name, cls, rules, is_static=True)
+        table = open_table(reader).using(edits_only=True, sloppy=self._is_sloppy, ttl=self._ttl)
+        table._history = self._history
         return table
 
-    def versions(self, key: Any) -> list[Row]:
+    def versions(self, key: Any) -> list[R]:
         """Returns the siblings of a row, newest first."""
-        with self._row(key) as (bound, history):
-            return self._read(bound, history).versions
+        return [*map(self._reader.model.decode, self._versions(key))]
 
-    def get(self, key: Any) -> Row | None:
+    def get(self, key: Any) -> R | None:
         """Returns the merged row, or `None` if it does not exist."""
-        versions = self.versions(key)
-        return self._reader.resolve(versions) if versions else None
+        versions = self._versions(key)
+        return self._reader.merged(versions) if versions else None
 
     def read(
         self, key: Any, *, sloppy: bool | None = None, context: str | None = None
-    ) -> tuple[Row | None, str]:
+    ) -> Reading[R]:
         """Returns the merged row and its context, for a later `change`, `delete` or `read`.
 
         The row is at least as recent as a given `context`. A sloppy read may return none instead.
         """
-        with self._row(key) as (bound, history):
+        bound = self._bind(key)
+        with self._turn(bound) as history:
             seen = self._read(bound, history, sloppy, self._parse(context))
-        row = self._reader.resolve(seen.versions) if seen.versions else None
-        return row, (seen.context or b"").hex()
+        row = self._reader.merged(seen.versions) if seen.versions else None
+        reading: Reading[R] = Reading((row, (seen.context or b"").hex()))
+        reading.sloppy = seen.is_sloppy
+        return reading
 
-    def find(self, /, **equal: Any) -> Iterator[Row]:
+    def find(self, /, **equal: Any) -> Iterator[R]:
         """Yields the merged rows with these values in key columns or indexed columns."""
         self._refuse_causal("find()")
-        for found in self._reader.select(equal):
-            versions = found.versions
-            if found.is_partial:
-                versions = self._reader.read({c: versions[0][c] for c in found.schema.key}).versions
-            if versions:
-                row = self._reader.resolve(versions)
-                matched = Row(**{c: found.versions[0][c] for c in equal if c in found.schema.types})
-                if not found.schema.differing(matched, [row]):
-                    yield row
+        yield from self._reader.readable(self._reader.find(self._reader.model.encode(equal)))
 
+    def range(
+        self,
+        partition: Any,
+        *,
+        after: Any = None,
+        start: Any = None,
+        end: Any = None,
+        before: Any = None,
+        descending: bool = False,
+        limit: int | None = None,
+    ) -> Iterator[R]:
+        """Yields up to `limit` merged rows of a CQL partition, ordered by their clustering key.
+
+        `after` and `before` are exclusive, and `start` and `end` inclusive. Each is a value of the
+        first clustering column, or a tuple of the first ones.
+        """
+        self._refuse_causal("range()")
+        reader = self._reader
+        if limit is not None and limit < 0:
+            raise ValueError(f"invalid limit {limit}: expected None, or a number from 0")
+        key = reader.model.encode(reader.schema.bind_key(partition, is_partition=True))
+        lower = parse_bound(reader, after=after, start=start)
+        upper = parse_bound(reader, before=before, end=end)
+        rows = Range(reader, key, lower, upper, bool(descending), limit).rows()
+        return islice(reader.readable(rows), limit)
+
+    @overload
     def change(
         self,
         key: Any,
-        edit: Callable[[Row], object],
+        edit: Callable[[R], object],
         *,
         ttl: int | None = None,
         sloppy: bool | None = None,
         context: str | None = None,
-    ) -> Row:
+        create: Literal[True] = True,
+    ) -> R: ...
+    @overload
+    def change(
+        self,
+        key: Any,
+        edit: Callable[[R], object],
+        *,
+        ttl: int | None = None,
+        sloppy: bool | None = None,
+        context: str | None = None,
+        create: bool,
+    ) -> R | None: ...
+    def change(
+        self,
+        key: Any,
+        edit: Callable[[R], object],
+        *,
+        ttl: int | None = None,
+        sloppy: bool | None = None,
+        context: str | None = None,
+        create: bool = True,
+    ) -> R | None:
         """Calls `edit` once on the merged or new row, writes the edit, and returns the row.
 
-        A siblings table gets all columns, unless the handle has `edits_only`. So does any table
-        with `ttl`, the seconds after which the row expires. With `sloppy`, an outage gives `edit`
-        an old or empty row, so the edit must not depend on the row. With the `context` of an
-        earlier `read`, the write replaces only what that read has returned.
-        """
-        return self.using(ttl=ttl, sloppy=sloppy)._change(key, edit, context)
+        What is written expires after `ttl` seconds. With `sloppy`, an outage gives `edit` an old or
+        empty row, so the edit must not depend on the row. With the `context` of an earlier `read`,
+        the write replaces only what that read has returned. Without `create`, a missing row gives
+        `None`. That is no lock: a row that is deleted after the read still gets the edit.
 
-    def update(self, key: Any, /, **columns: Any) -> Row:
+        An untyped table gets all columns with `ttl`, or if it has siblings and not `edits_only`.
+        """
+        table = self.using(ttl=ttl, sloppy=sloppy)
+        if table._is_sloppy and not create:
+            raise ValueError("a sloppy read can miss a row, so create=False needs sloppy=False")
+        editor = self._reader.model.editor(edit)
+        row: R | None = table._change("change", self._bind(key), editor, (), context, create)
+        return row
+
+    def update(self, key: Any, /, **columns: Any) -> R:
         """Assigns these columns, keeps the others, and returns the row."""
         if not columns:
             raise ValueError("update() needs a column and a value, such as name='Ada'")
-        table = self.using(edits_only=True)
-        return table._change(key, _assigning(columns), assigned=columns)
-
-    def put(self, key: Any, /, **columns: Any) -> Row:
-        """Replaces the row with one that has only these columns, and returns it."""
-        columns = dict.fromkeys(self._reader.schema.writable) | columns
-        table = self.using(edits_only=True)
-        return table._change(key, _assigning(columns), assigned=columns, inserts=True)
+        return self._assign("update", self._bind(key), self._reader.model.encode(columns))
 
     def delete(self, key: Any, *, context: str | None = None) -> None:
         """Deletes what a strict read finds, or what `context` covers. Concurrent writes stay."""
@@ -136,7 +195,8 @@ class Table:
         self._refuse_view()
         if schema.is_static:
             raise ValueError("delete() would remove the whole partition: put(key) clears statics")
-        with self._row(key) as (bound, history):
+        bound = self._bind(key)
+        with self._turn(bound) as history:
             if context is None:
                 seen = self._read(bound, history, sloppy=False, may_be_sloppy=False)
                 Write(self._reader, bound, seen, history).delete()
@@ -151,7 +211,7 @@ class Table:
             raise ValueError("increment() needs a counter and an amount, such as n=1")
         self._refuse_causal("increment()")
         schema = self._reader.schema
-        key = schema.bind_key(key)
+        key = self._bind(key)
         select = f"SELECT idempotency_key() FROM {schema.name} {where(schema.partition_key)}"
         new_key = Request(select, [key[column] for column in schema.partition_key])
         terms = ", ".join(f"{quote(counter)} += ?" for counter in amounts)
@@ -169,88 +229,78 @@ class Table:
                 is_key_unusable = is_invalid(error, "the outcome is unknown")
                 attempts.failed(error, is_transient=is_key_unusable and not attempts.unknown)
 
-    def follow(self, position: bytes | None = None, *, snapshot: bool = False) -> Iterator[Page]:
+    def follow(
+        self, position: bytes | None = None, *, snapshot: bool = False
+    ) -> Iterator[Page[R]]:
         """Yields the changes after `position` without end. The table needs `cdc = true`.
 
         With `snapshot`, all rows come first if the position is `None` or has ended. Without it,
         `None` means from the first page on, and an ended position raises `PositionLost`.
         """
-        return follow(self._reader, position, snapshot)
+        pages: Iterator[Page[Any]] = follow(self._reader, position, snapshot)
+        return (typed_page(page) for page in pages) if self._is_typed else pages
+
+    def _assign(self, method: str, key: dict[str, Any], columns: dict[str, Any]) -> R:
+        def assign(row: Row) -> None:
+            vars(row).update(columns)
+
+        row: R = self.using(edits_only=True)._change(method, key, assign, columns)
+        return row
 
     def _change(
         self,
-        key: Any,
-        function: Callable[[Row], object],
+        method: str,
+        key: dict[str, Any],
+        function: Editor,
+        assigned: Collection[str],
         context: str | None = None,
-        assigned: Collection[str] = (),
-        inserts: bool = False,
-    ) -> Row:
+        create: bool = True,
+    ) -> Any:
         """Reads, edits and writes a row. The `assigned` columns are written even if unchanged."""
         reader = self._reader
         self._check_change()
         covered = self._parse(context)
-        with self._row(key) as (bound, history):
-            seen = self._read(bound, history, since=covered)
-            # An INSERT would erase a column that was added since the schema was loaded.
-            while self._ttl is not None and reader.reload(seen.coordinator) != seen.schema:
-                seen = self._read(bound, history, since=covered)
+        options = Options(
+            inserts=method.startswith("put"),
+            assigned=set(assigned),
+            ttl=self._ttl,
+            edits_only=self._edits_only,
+            is_sloppy=self._is_sloppy,
+            is_typed=self._is_typed,
+        )
+        with self._turn(key) as history:
+            seen = self._read(key, history, since=covered, may_be_sloppy=create)
+            while options.needs_schema(seen) and reader.reload(seen.coordinator) != seen.schema:
+                seen = self._read(key, history, since=covered, may_be_sloppy=create)
+            if not (create or seen.versions):
+                return None
             # A sloppy read that has failed has no context. Its empty row must replace nothing.
             if context is not None and seen.context:
                 seen = seen._replace(context=covered)
-            old = reader.resolve(reader.versions_or_empty(seen, bound), assigned)
-            edit = Edit(seen.schema, old, function)
-            write = Write(reader, bound, seen, history, self._ttl)
-            self._store(write, edit, seen, set(assigned), inserts)
-            return edit.row
+            old = reader.resolve(reader.versions_or_empty(seen, key), assigned)
+            edit = Edit(seen.schema, old, function, method)
+            # A row that the class cannot hold must not be written.
+            result = reader.model.decode(edit.row)
+            store(reader, key, seen, history, edit, options)
+            return result
 
-    def _store(
-        self, write: Write, edit: Edit, seen: StoredRow, assigned: set[str], inserts: bool
-    ) -> None:
-        schema = seen.schema
-        columns = set(schema.writable)
-        is_version = schema.mode == "siblings" and not self._edits_only
-        renews = self._ttl is not None and not assigned
-        if renews and self._is_sloppy and schema.mode == "merge":
-            raise ValueError("with sloppy, ttl could write old values: use default_time_to_live")
-        # In a last-write-wins table, assigning a collection would drop concurrent additions.
-        merged = set(filter(schema.has_elements, columns))
-        if renews and schema.mode == "lww" and merged:
-            changes = edit.assignments(columns - merged, renews=True)
-            if changes.terms:
-                return write.update(edit, changes, renews_marker=not schema.is_static)
-        if inserts or renews or (is_version and not seen.versions):
-            return write.insert(edit, schema.writable)
-        changes = edit.assignments(columns if is_version else assigned | self._disputed(edit, seen))
-        if changes.terms:
-            # An emptied CausalSet keeps its row in all modes. Without counts, that needs a marker.
-            keeps_row = edit.deletes_counts() and self._ttl is None and not schema.is_static
-            write.update(edit, changes, renews_marker=keeps_row)
-        elif not (seen.versions or schema.is_static or (self._is_sloppy and not seen.context)):
-            write.insert(edit, [])
+    def _bind(self, key: Any) -> dict[str, Any]:
+        return self._reader.model.encode(self._reader.schema.bind_key(key))
 
-    def _disputed(self, edit: Edit, seen: StoredRow) -> set[str]:
-        """Returns the columns whose merged value must be written as a whole."""
-        schema = seen.schema
-        if len(seen.versions) < 2:
-            return set()
-        differing = set(schema.differing(edit.old, seen.versions))
-        if schema.mode == "merge":  # Hidden values stay until they are edited.
-            return {c for c in differing & edit.columns if not schema.has_elements(c)}
-        # These rules read a frozen null as empty, but the nodes tell the two apart.
-        sets = [c for c in schema.writable if self._reader.rules.get(c) in (union, CausalSet)]
-        return differing | {c for c in sets if schema.empty(c) is None and not stored(edit.old[c])}
+    def _versions(self, key: Any) -> list[Row]:
+        bound = self._bind(key)
+        with self._turn(bound) as history:
+            return self._read(bound, history).versions
 
     @contextmanager
-    def _row(self, key: Any) -> Iterator[tuple[dict[str, Any], RowHistory | None]]:
-        """Binds a key. Causal calls on a row take turns, because contexts cannot be merged."""
-        schema = self._reader.schema
-        key = schema.bind_key(key)
+    def _turn(self, key: dict[str, Any]) -> Iterator[RowHistory | None]:
+        """Causal calls on a row take turns, because contexts cannot be merged."""
         if self._history is None:
-            yield key, None
+            yield None
         else:
-            history = self._history.of(schema.row_id(key))
+            history = self._history.of(self._reader.schema.row_id(key))
             with history.lock():
-                yield key, history
+                yield history
 
     def _read(
         self,
@@ -317,5 +367,44 @@ class Table:
             raise ValueError(f"{what} cannot keep the causal guarantees: call using(causal=False)")
 
 
-def _assigning(columns: dict[str, Any]) -> Callable[[Row], None]:
-    return lambda row: vars(row).update(columns)
+class Table(BaseTable[Row]):
+    """A table whose rows are `Row`s; see `Database.table`."""
+
+    def put(self, key: Any, /, **columns: Any) -> Row:
+        """Replaces the row with one that has only these columns, and returns it."""
+        columns = dict.fromkeys(self._reader.schema.writable) | columns
+        return self._assign("put", self._bind(key), columns)
+
+
+class TypedTable(BaseTable[T]):
+    """A table whose rows are objects of a class; see `Database.table`."""
+
+    def put(self, item: T, /) -> T:
+        """Writes all fields of an object, keeps the other columns, and returns it as stored."""
+        return self._assign("put", *self._split(item))
+
+    def put_many(self, items: Iterable[T], /) -> int:
+        """Calls `put` for a few objects at a time, and returns their number.
+
+        Objects with one key keep their order. After an error, no more objects are taken.
+        """
+
+        def prepare(item: T) -> Prepared:
+            key, columns = self._split(item)
+            return self._reader.schema.row_id(key), lambda: self._assign("put_many", key, columns)
+
+        return write_all(items, prepare)
+
+    def _split(self, item: T) -> tuple[dict[str, Any], dict[str, Any]]:
+        """Returns an object's key, and its other columns."""
+        model = self._reader.model
+        assert isinstance(model, ClassModel)
+        columns = model.columns(item)
+        key = {column: columns.pop(column) for column in self._reader.schema.key}
+        if missing := [column for column, value in key.items() if value is None]:
+            raise ValueError(f"the key column {quote(missing[0])} cannot be None")
+        return key, columns
+
+
+def open_table(reader: Reader) -> BaseTable[Any]:
+    return TypedTable(reader) if isinstance(reader.model, ClassModel) else Table(reader)

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterable, Iterator, Mapping, MutableSet
 from datetime import datetime, timedelta
 from types import SimpleNamespace
-from typing import Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from cassandra.util import SortedSet
 
@@ -38,6 +38,22 @@ class Row(SimpleNamespace):
 
     def __setitem__(self, column: str, value: Any) -> None:
         vars(self)[column] = value
+
+
+if TYPE_CHECKING:
+    from typing_extensions import TypeVar as TypeVarWithDefault
+
+    R = TypeVarWithDefault("R", default=Row)
+else:
+    R = TypeVar("R")
+"""What a table returns for a row."""
+
+
+class Reading(tuple[R | None, str]):
+    """The pair that `read` returns: the row or `None`, and its context."""
+
+    sloppy: bool = False
+    """Whether the read could not meet its level, so that the row may be old or missing."""
 
 
 class CausalSet(MutableSet[T]):
@@ -113,8 +129,10 @@ def decoded(value: Any, is_hashed: bool = False) -> Any:
         # cassandra-driver decodes through a float, so a far date would lose 1 ms in each write.
         return value + timedelta(microseconds=round(value.microsecond, -3) - value.microsecond)
     if isinstance(value, Mapping):
-        items = {decoded(key, True): decoded(item, is_hashed) for key, item in value.items()}
-        return _FrozenMap(items) if is_hashed else items
+        # The driver's map finds a key by serializing it again, which fails for such a date.
+        pairs = getattr(value, "_items", None) or value.items()
+        items = {decoded(key, True): decoded(item, is_hashed) for key, item in pairs}
+        return FrozenMap(items) if is_hashed else items
     if isinstance(value, SortedSet):
         return (frozenset if is_hashed else set)(decoded(item, True) for item in value)
     if isinstance(value, list | tuple):
@@ -128,6 +146,6 @@ def stored(value: Any) -> Any:
     return value.counts if isinstance(value, CausalSet) else value
 
 
-class _FrozenMap(dict[Any, Any]):
+class FrozenMap(dict[Any, Any]):
     def __hash__(self) -> int:  # type: ignore[override]
         return hash(frozenset(self.items()))

@@ -5,10 +5,13 @@ repeated, and never the edit.
 """
 
 import math
+from collections.abc import Iterable
 from typing import Any
 
+from cassandra.query import UNSET_VALUE
+
 from ._edit import Assignments, Edit
-from ._errors import Error
+from ._errors import Error, NotApplied
 from ._history import RowHistory
 from ._reader import Reader, StoredRow
 from ._requests import Attempts, Request, is_unavailable
@@ -37,6 +40,7 @@ class Write:
         self._key = key
         self._seen = seen
         self._history = history
+        self._first: Request | None = None
         self._is_lww = seen.schema.mode == "lww"
         self._using = "USING TIMESTAMP ?" if self._is_lww else "USING CONTEXT ?"
         self._options: list[Any] = [self._timestamp() if self._is_lww else seen.context]
@@ -44,29 +48,41 @@ class Write:
             self._using += " AND TTL ?"
             self._options.append(ttl)
 
-    def insert(self, edit: Edit, columns: list[str]) -> None:
+    def begin_with(self, other: "Write", changes: Assignments) -> None:
+        """Adds an update of a siblings table with the TTL of `other`. Both make one version."""
+        if not self._history:
+            self._first = other._updating(changes)
+            return
+        # A batch cannot return a context. The returned one covers concurrent versions too.
+        if len(other._send(other._updating(changes))) > 1:
+            raise NotApplied(f"a concurrent write to {self._schema.name} came first: call again")
+        self._options[0] = self._history.context
+
+    def insert(self, edit: Edit, columns: Iterable[str], kept: Iterable[str] = ()) -> None:
+        """In a siblings table, this clears all columns that are neither written nor `kept`."""
         cells = {column: stored(edit.row[column]) for column in columns}
-        self._send(self._insertion(cells))
+        self._send(self._insertion(dict.fromkeys(kept, UNSET_VALUE) | cells))
 
     def update(self, edit: Edit, changes: Assignments, renews_marker: bool = False) -> None:
         """`renews_marker` also rewrites the marker by which an inserted row exists."""
-        clause, cells = changes.clause()
-        cql = f"UPDATE {self._schema.name} {self._using} {clause} {where(self._key)}"
-        values = [*self._options, *cells, *self._key.values()]
+        request = self._updating(changes)
         if renews_marker and self._history:  # A batch cannot return a context.
             self.insert(edit, [])
         elif renews_marker:
-            marker = self._insertion({})
-            cql = f"BEGIN UNLOGGED BATCH {cql}; {marker.cql}; APPLY BATCH"
-            values += marker.values
+            request = _batch(request, self._insertion({}))
         only_adds = self._schema.mode == "merge" and not changes.removes and not self._history
-        self._send(Request(cql, values), not changes.appends, only_adds)
+        self._send(request, not changes.appends, only_adds)
 
     def delete(self) -> None:
         cql = f"DELETE FROM {self._schema.name} {self._using} {where(self._key)}"
         # Counters ignore the context, so a repetition would remove later increments.
         is_repeatable = "counter" not in self._schema.types.values()
         self._send(Request(cql, [*self._options, *self._key.values()]), is_repeatable)
+
+    def _updating(self, changes: Assignments) -> Request:
+        clause, cells = changes.clause()
+        cql = f"UPDATE {self._schema.name} {self._using} {clause} {where(self._key)}"
+        return Request(cql, [*self._options, *cells, *self._key.values()])
 
     def _insertion(self, cells: dict[str, Any]) -> Request:
         cells = self._key | cells
@@ -87,7 +103,11 @@ class Write:
         row.timestamp = max(now, latest + 1, row.timestamp + 1)
         return row.timestamp
 
-    def _send(self, request: Request, is_repeatable: bool = True, only_adds: bool = False) -> None:
+    def _send(
+        self, request: Request, is_repeatable: bool = True, only_adds: bool = False
+    ) -> list[tuple[Any, ...]]:
+        if self._first:
+            request = _batch(self._first, request)
         # In a merge table, a repetition hides the writes made in between. A table with a sloppy
         # quorum has chosen availability.
         is_strict_merge = self._schema.mode == "merge" and not self._schema.has_sloppy_quorum
@@ -107,3 +127,9 @@ class Write:
                 attempts.failed(error)
         if self._history:
             self._history.context = result.rows[0][0]
+        return result.rows
+
+
+def _batch(first: Request, second: Request) -> Request:
+    cql = f"BEGIN UNLOGGED BATCH {first.cql}; {second.cql}; APPLY BATCH"
+    return Request(cql, [*first.values, *second.values])

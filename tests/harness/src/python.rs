@@ -21,6 +21,12 @@ pub const DRIVER: &str = "cassandra-driver==3.30.1";
 /// The Python driver with LZ4 support.
 pub const DRIVER_WITH_LZ4: &str = "cassandra-driver==3.30.1 lz4==4.4.5";
 
+/// The Python driver, and the optional library for the models of typed tables.
+pub const DRIVER_WITH_PYDANTIC: &str = "cassandra-driver==3.30.1 pydantic==2.14.4";
+
+/// The fork of the Python driver that has the same package name.
+pub const SCYLLA_DRIVER: &str = "scylla-driver==3.29.14";
+
 /// LangChain's integrations, and the library on which their Cassandra vector store builds.
 pub const LANGCHAIN: &str = "langchain-community==0.4.2 cassio==0.1.10";
 
@@ -42,14 +48,17 @@ pub struct Python {
 impl Python {
     /// Returns the environment with these packages, created once per target directory.
     pub fn with(package: &str) -> Result<Self> {
-        let name = format!("venv-{}", package.replace("==", "-").replace(' ', "-"));
-        Self::named(&name, package)
+        Self::named("venv", package)
     }
 
-    /// Returns an environment with [`DRIVER`] and the wheel of `driver/python/`. The wheel is built
-    /// again when its sources have changed.
+    /// Returns an environment with [`DRIVER`] and the wheel of `driver/python/`.
     pub fn with_starling() -> Result<Self> {
-        let python = Self::named(&format!("venv-starling-{}", DRIVER.replace("==", "-")), DRIVER)?;
+        Self::with_starling_and(DRIVER)
+    }
+
+    /// Adds the wheel to other packages. It is built again when its sources have changed.
+    pub fn with_starling_and(package: &str) -> Result<Self> {
+        let python = Self::named("venv-starling", package)?;
         let _lock = place::lock("starling-wheel")?;
         let project = place::repository().join("driver/python");
         let mut sources = fs::read(project.join("pyproject.toml"))?;
@@ -75,8 +84,9 @@ impl Python {
         Ok(python)
     }
 
-    fn named(name: &str, package: &str) -> Result<Self> {
-        let _lock = place::lock(name)?;
+    fn named(prefix: &str, package: &str) -> Result<Self> {
+        let name = format!("{prefix}-{}", package.replace("==", "-").replace([' ', '[', ']'], "-"));
+        let _lock = place::lock(&name)?;
         let home = place::shared()?.join(name);
         let interpreter = home.join("bin/python");
         let complete = home.join("complete");

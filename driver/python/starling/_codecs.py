@@ -1,0 +1,441 @@
+"""Converts between the values of annotated classes and cassandra-driver's. This module does no I/O.
+
+Invariant: an edited value keeps the stored form of its unchanged parts. A default therefore stays
+null, and a field that the class omits keeps its value.
+"""
+
+import dataclasses
+import operator
+import struct
+from collections import abc
+from collections.abc import Callable, Hashable
+from datetime import date, datetime, time, timedelta, timezone
+from decimal import Decimal
+from enum import Enum
+from ipaddress import IPv4Address, IPv6Address, ip_address
+from numbers import Integral, Real
+from types import NoneType, UnionType
+from typing import Annotated, Any, Literal, Union, get_args, get_origin, get_type_hints
+from uuid import UUID
+
+from cassandra import cqltypes
+from cassandra.util import Date, Duration, Time
+
+from ._requests import log
+from ._serialized import INTEGERS, PROTOCOL_VERSION, TEXTS, fields, plain, same, serialized
+from ._values import CausalSet, FrozenMap, stored
+
+INVALID_VALUE = (ArithmeticError, TypeError, ValueError, struct.error)
+
+_NO_DEFAULT: Any = dataclasses.MISSING
+_ADDRESSES = IPv4Address, IPv6Address
+_PYTHON_TYPES: dict[str, type] = {
+    **dict.fromkeys([*TEXTS, "inet"], str),
+    **dict.fromkeys([*INTEGERS, "counter"], int),
+    **dict.fromkeys(["float", "double"], float),
+    **dict.fromkeys(["uuid", "timeuuid"], UUID),
+    "blob": bytes,
+    "boolean": bool,
+    "date": date,
+    "decimal": Decimal,
+    "duration": timedelta,
+    "time": time,
+    "timestamp": datetime,
+}
+_ACCEPTED: dict[str, Any] = {
+    **dict.fromkeys([*INTEGERS, "counter"], Integral),
+    **dict.fromkeys(["float", "double"], Real),
+    "blob": (bytes, bytearray, memoryview),
+    "decimal": (Decimal, int),
+    "inet": (str, *_ADDRESSES),
+}
+
+
+class Codec:
+    """Converts the values of one CQL type. This base class leaves them unchanged."""
+
+    def __init__(self, kind: Any) -> None:
+        self.kind = kind
+
+    def decode(self, value: Any) -> Any:
+        return value
+
+    def encode(self, value: Any, old: Any = None) -> Any:
+        """Checks and converts a value. `old` is the stored value that it is an edit of."""
+        return value
+
+    def form(self, value: Any, is_key: bool = False) -> Hashable:
+        """Returns what identifies an application's value, even an invalid one."""
+        try:
+            return serialized(self.kind, self.encode(value), is_key)
+        except INVALID_VALUE:
+            return repr(value)
+
+    def key_form(self, key: Any) -> Hashable:
+        """Returns what identifies an element of a set, or a key of a map."""
+        return repr(key)
+
+    def rewrite(self, before: Any, after: Any, old: Any) -> Any:
+        """Encodes `after`, unless it equals `before`, which was decoded from `old`."""
+        return old if self.form(before) == self.form(after) else self.encode(after, old)
+
+
+class Field(Codec):
+    """A column, or a part of a user-defined value or a tuple. Only these can be null."""
+
+    def __init__(self, name: Any, inner: Codec, hint: Any, default: Any = _NO_DEFAULT) -> None:
+        super().__init__(inner.kind)
+        self.name = name
+        self.inner = inner
+        self.default = default
+        is_optional = not {NoneType, Any}.isdisjoint(_options(hint))
+        self.takes_none = default is None or (is_optional and default is _NO_DEFAULT)
+
+    def decode_into(self, arguments: dict[Any, Any], value: Any) -> None:
+        """Adds the field to the arguments of its class, unless that has a default for a null."""
+        if value is not None:
+            arguments[self.name] = self.inner.decode(value)
+        elif self.takes_none:
+            arguments[self.name] = None
+        elif self.default is _NO_DEFAULT:
+            raise ValueError(f"the required field {self.name!r} is null")
+
+    def encode(self, value: Any, old: Any = None) -> Any:
+        if value is not None:
+            return self.inner.encode(value, old)
+        if not self.takes_none:
+            result = "be unreadable" if self.default is _NO_DEFAULT else "read as its default"
+            raise ValueError(f"None in the field {self.name!r} would {result}")
+        return None
+
+
+class Class:
+    """The fields of a dataclass, a pydantic model or a named tuple."""
+
+    def __init__(self, cls: Any) -> None:
+        self.cls = cls
+        self.members: dict[str, tuple[Any, Any]] = {}
+        """The annotation and the default of each field. A factory stands for its default."""
+        self._set_later: list[str] = []
+        self._has_aliases = False
+        if isinstance(cls, type) and dataclasses.is_dataclass(cls):
+            hints = get_type_hints(cls)
+            for it in dataclasses.fields(cls):
+                default = it.default_factory if it.default is _NO_DEFAULT else it.default
+                self.members[it.name] = hints[it.name], default
+            self._set_later = [it.name for it in dataclasses.fields(cls) if not it.init]
+        elif isinstance(cls, type) and hasattr(cls, "model_fields"):
+            for name, info in cls.model_fields.items():
+                default = _NO_DEFAULT if info.is_required() else info.default
+                self.members[name] = info.annotation, default
+                self._has_aliases |= info.validation_alias is not None
+        elif isinstance(cls, type) and hasattr(cls, "_field_defaults"):
+            for name, hint in get_type_hints(cls).items():
+                self.members[name] = hint, cls._field_defaults.get(name, _NO_DEFAULT)
+        else:
+            raise TypeError(f"expected a dataclass or a pydantic model, not {_name(cls)}")
+
+    def build(self, arguments: dict[str, Any]) -> Any:
+        if self._has_aliases:
+            return self.cls.model_validate(arguments, by_alias=False, by_name=True)
+        later = {name: arguments.pop(name) for name in self._set_later if name in arguments}
+        instance = self.cls(**arguments)
+        for name, value in later.items():
+            object.__setattr__(instance, name, value)
+        return instance
+
+
+def codec(kind: Any, hint: Any, is_hashed: bool = False) -> Codec:
+    """Checks that an annotation fits a CQL type. Set elements and map keys are `is_hashed`."""
+    options = [it for it in _options(hint) if it is not NoneType]
+    if kind.typename in _PYTHON_TYPES:
+        return _Scalar(kind, options)
+    hint = options[0] if len(options) == 1 else hint
+    origin = get_origin(hint) or hint
+    arguments = get_args(hint)
+    if issubclass(kind, cqltypes.UserType):
+        return Codec(kind) if hint is Any else _user_type(kind, Class(hint), is_hashed)
+    if issubclass(kind, cqltypes.TupleType):
+        if origin in (Any, tuple) and len(arguments) in (0, len(kind.subtypes)):
+            return _tuple(kind, arguments or [Any] * len(kind.subtypes), is_hashed)
+    elif issubclass(kind, cqltypes.MapType):
+        if origin in (Any, dict, abc.Mapping, abc.MutableMapping):
+            return _Map(kind, *(arguments or (Any, Any)), is_hashed=is_hashed)
+    elif issubclass(kind, cqltypes.SetType):
+        if origin in (Any, set, frozenset, abc.Set, abc.MutableSet):
+            make = frozenset if is_hashed or origin is frozenset else set
+            return _Elements(kind, codec(kind.subtypes[0], (*arguments, Any)[0], True), make)
+    elif origin in (Any, list, abc.Sequence, abc.MutableSequence) or _is_variadic(hint):
+        of_element = getattr(kind, "subtype", None) or kind.subtypes[0]  # A vector, or a list.
+        element = codec(of_element, (*arguments, Any)[0], is_hashed)
+        return _Elements(kind, element, tuple if is_hashed or origin is tuple else list)
+    raise TypeError(f"{_name(hint)} does not fit {kind.cql_parameterized_type()}")
+
+
+class Counted(Codec):
+    """A set in a `map<T, int>` column with the rule `CausalSet`."""
+
+    def __init__(self, kind: Any, hint: Any) -> None:
+        super().__init__(kind)
+        [hint, *_] = (it for it in _options(hint) if it is not NoneType)
+        self._origin = get_origin(hint) or hint
+        if self._origin not in (Any, CausalSet, set, frozenset, abc.Set, abc.MutableSet):
+            raise TypeError(f"the rule CausalSet needs a set, not {_name(hint)}")
+        self._counts = _Map(kind, (*get_args(hint), Any)[0], int, is_hashed=False)
+
+    def decode(self, value: Any) -> Any:
+        elements = CausalSet.from_counts(self._counts.decode(stored(value)))
+        if self._origin is CausalSet:
+            return elements
+        return frozenset(elements) if self._origin is frozenset else set(elements)
+
+    def encode(self, value: Any, old: Any = None) -> Any:
+        _require(value, (abc.Set, list, tuple), "set")
+        counts = value.counts if isinstance(value, CausalSet) else dict.fromkeys(value, 1)
+        return CausalSet.from_counts(self._counts.encode(counts, stored(old)))
+
+    def key_form(self, key: Any) -> Hashable:
+        return self._counts.key_form(key)
+
+
+class _Scalar(Codec):
+    def __init__(self, kind: Any, options: list[Any]) -> None:
+        super().__init__(kind)
+        name = kind.typename
+        self._type = _PYTHON_TYPES[name]
+        self._accepted = _ACCEPTED.get(name, self._type)
+        self._to_stored, self._from_stored = _CONVERSIONS.get(name, (None, None))
+        self._enum: Any = None
+        if name == "inet" and options and set(options) <= set(_ADDRESSES):
+            self._from_stored = ip_address
+            return
+        if len(options) == 1 and isinstance(options[0], type) and issubclass(options[0], Enum):
+            self._enum = options[0]
+            options = [type(member.value) for member in self._enum]
+        for option in options:
+            # pydantic checks its own types, such as `AwareDatetime`, when it builds the object.
+            is_pydantic = getattr(option, "__module__", "").startswith("pydantic.")
+            if option not in (Any, self._type) and not is_pydantic:
+                found = f"{_name(self._enum)} with values of " * bool(self._enum) + _name(option)
+                raise TypeError(f"{found} does not fit {name}, which needs {_name(self._type)}")
+
+    def decode(self, value: Any) -> Any:
+        if value is None:
+            raise ValueError(f"a collection has an empty {self.kind.typename}")
+        value = self._from_stored(value) if self._from_stored else value
+        return self._enum(value) if self._enum else value
+
+    def encode(self, value: Any, old: Any = None) -> Any:
+        if self._enum and value is not None:
+            value = self._enum(value).value
+        if type(value) is not self._type:
+            _require(value, self._accepted, _name(self._type))
+        value = self._to_stored(value) if self._to_stored else value
+        self.kind.serialize(value, PROTOCOL_VERSION)  # This checks the range.
+        return value
+
+
+class _Elements(Codec):
+    """A set, a list or a vector."""
+
+    def __init__(self, kind: Any, element: Codec, make: Any) -> None:
+        super().__init__(kind)
+        self._element = element
+        self._make = make
+        self._is_set = make in (set, frozenset)
+
+    def decode(self, value: Any) -> Any:
+        return self._make(map(self._element.decode, value))
+
+    def encode(self, value: Any, old: Any = None) -> Any:
+        value = value if isinstance(value, abc.Set | list | tuple) else plain(value)
+        _require(value, (list, tuple, abc.Set if self._is_set else ()), _name(self._make))
+        size = getattr(self.kind, "vector_size", len(value))
+        if len(value) != size:
+            raise ValueError(f"expected {size} elements, not {len(value)}")
+        return self._make(_encode_elements(self._element, value, old))
+
+    def key_form(self, key: Any) -> Hashable:
+        return self._element.form(key, is_key=True)
+
+
+class _Map(Codec):
+    def __init__(self, kind: Any, key_hint: Any, item_hint: Any, *, is_hashed: bool) -> None:
+        super().__init__(kind)
+        self._key = codec(kind.subtypes[0], key_hint, True)
+        self._item = codec(kind.subtypes[1], item_hint, is_hashed)
+        self._make = FrozenMap if is_hashed else dict
+
+    def decode(self, value: Any) -> Any:
+        return self._make((self._key.decode(k), self._item.decode(v)) for k, v in value.items())
+
+    def encode(self, value: Any, old: Any = None) -> Any:
+        _require(value, abc.Mapping, "dict")
+        result: dict[Any, Any] = self._make()
+        for key, item in zip(_encode_elements(self._key, value, old), value.values(), strict=True):
+            if old and key in old:
+                result[key] = self._item.rewrite(self._item.decode(old[key]), item, old[key])
+            else:
+                result[key] = self._item.encode(item)
+        return result
+
+    def key_form(self, key: Any) -> Hashable:
+        return self._key.form(key, is_key=True)
+
+
+class _Record(Codec):
+    """A user-defined value or a tuple. `parts` has the fields by their position."""
+
+    def __init__(self, kind: Any, parts: dict[int, Field], shape: Class | None) -> None:
+        super().__init__(kind)
+        self._parts = parts
+        self._shape = shape
+
+    def decode(self, value: Any) -> Any:
+        values = self._values(value)
+        arguments: dict[Any, Any] = {}
+        for at, part in self._parts.items():
+            part.decode_into(arguments, values[at])
+        return self._shape.build(arguments) if self._shape else tuple(arguments.values())
+
+    def encode(self, value: Any, old: Any = None) -> Any:
+        cls = self._shape.cls if self._shape else tuple
+        _require(value, cls, _name(cls))
+        if not self._shape and len(value) != len(self._parts):
+            raise ValueError(f"expected a tuple of {len(self._parts)} values, not {len(value)}")
+        get: Callable[[Any, Any], Any] = getattr if self._shape else operator.getitem
+        values = self._values(old)
+        before = None if old is None else self.decode(old)
+        for at, part in self._parts.items():
+            after = get(value, part.name)
+            if before is None:
+                values[at] = part.encode(after)
+            else:
+                values[at] = part.rewrite(get(before, part.name), after, values[at])
+        return _Padded(values)
+
+    def _values(self, value: Any) -> list[Any]:
+        # After `ALTER TYPE`, a value has more fields than `kind`.
+        is_longer = isinstance(value, tuple) and len(value) > len(self.kind.subtypes)
+        return list(value) if is_longer else fields(self.kind, value)
+
+
+class _Padded(tuple[Any, ...]):
+    """Gives cassandra-driver a null for each field that `ALTER TYPE` has added."""
+
+    def __getitem__(self, at: Any) -> Any:
+        return None if isinstance(at, int) and at >= len(self) else super().__getitem__(at)
+
+
+def _user_type(kind: Any, shape: Class, is_hashed: bool) -> Codec:
+    if is_hashed and shape.cls.__hash__ is None:
+        raise TypeError(f"{_name(shape.cls)} must be frozen to be in a set or a key")
+    parts = {}
+    for name, (hint, default) in shape.members.items():
+        if name not in kind.fieldnames:
+            raise TypeError(f"the type {kind.typename} has no field {name!r}")
+        at = kind.fieldnames.index(name)
+        parts[at] = Field(name, codec(kind.subtypes[at], hint, is_hashed), hint, default)
+    return _Record(kind, parts, shape)
+
+
+def _tuple(kind: Any, hints: abc.Sequence[Any], is_hashed: bool) -> Codec:
+    parts = {}
+    for at, (of_part, hint) in enumerate(zip(kind.subtypes, hints, strict=True)):
+        parts[at] = Field(at, codec(of_part, hint, is_hashed), hint)
+    return _Record(kind, parts, None)
+
+
+def _encode_elements(element: Codec, values: abc.Iterable[Any], old: Any) -> list[Any]:
+    """Encodes elements or keys. Those that are in `old` keep their stored form."""
+    encoded = [element.encode(value) for value in values]
+    if not old:
+        return encoded
+    origins: dict[Hashable, list[Any]] = {}
+    for it in reversed([*old]):
+        origins.setdefault(element.form(element.decode(it)), []).append(it)
+    found = [origins.get(serialized(element.kind, it)) for it in encoded]
+    for at, candidates in enumerate(found):
+        encoded[at] = candidates.pop() if candidates else encoded[at]
+    # Nothing says which old element an edited one has come from.
+    dropped = (it for rest in origins.values() for it in rest)
+    exact = (same(element.kind, it, element.encode(element.decode(it))) for it in dropped)
+    if None in found and not all(exact):
+        log.warning("an edited %s keeps only what its class holds", element.kind.typename)
+    return encoded
+
+
+def _options(hint: Any) -> list[Any]:
+    """Returns the alternatives of an annotation, without aliases and metadata."""
+    origin = get_origin(hint)
+    if origin in (Union, UnionType):
+        return [option for it in get_args(hint) for option in _options(it)]
+    if origin is Literal:
+        return [*dict.fromkeys(map(type, get_args(hint)))]
+    if origin is Annotated:
+        return _options(get_args(hint)[0])
+    # A `NewType`, or a `type` statement.
+    aliased = getattr(hint, "__supertype__", None) or getattr(hint, "__value__", None)
+    return _options(aliased) if aliased else [hint]
+
+
+def _is_variadic(hint: Any) -> bool:
+    return hint is tuple or (get_origin(hint) is tuple and get_args(hint)[1:] == (...,))
+
+
+def _name(hint: Any) -> str:
+    return hint.__name__ if isinstance(hint, type) and not get_args(hint) else repr(hint)
+
+
+def _require(value: Any, accepted: Any, wanted: str) -> None:
+    if value is None:
+        raise ValueError("a collection cannot contain None")
+    if not isinstance(value, accepted):
+        raise TypeError(f"expected {wanted}, not {type(value).__name__}")
+
+
+def _naive_utc(value: datetime) -> datetime:
+    if value.utcoffset() is None:
+        raise ValueError("a naive datetime has no time zone: use datetime.now(timezone.utc)")
+    value = value.astimezone(timezone.utc)
+    return value.replace(microsecond=value.microsecond // 1000 * 1000, tzinfo=None)
+
+
+def _stored_date(value: date) -> Any:
+    if isinstance(value, datetime):
+        raise TypeError("expected date, not datetime")
+    return Date(value)
+
+
+def _stored_time(value: time) -> Any:
+    if value.tzinfo is not None:
+        raise ValueError("a time cannot store its time zone")
+    return Time(value)
+
+
+def _duration(value: timedelta) -> Any:
+    # All parts of a duration have one sign.
+    sign = -1 if value < timedelta() else 1
+    days, rest = divmod(abs(value), timedelta(days=1))
+    return Duration(0, sign * days, sign * (rest // timedelta(microseconds=1)) * 1000)
+
+
+def _timedelta(value: Any) -> timedelta:
+    if value.months:
+        raise ValueError("a timedelta cannot hold a duration with months")
+    sign = -1 if value.nanoseconds < 0 else 1
+    return timedelta(days=value.days, microseconds=sign * (abs(value.nanoseconds) // 1000))
+
+
+# The functions to and from the stored form.
+_CONVERSIONS: dict[str, tuple[Any, Any]] = {
+    "blob": (bytes, None),
+    "date": (_stored_date, Date.date),
+    "decimal": (Decimal, None),
+    "double": (float, None),
+    "duration": (_duration, _timedelta),
+    "float": (float, None),
+    "inet": (lambda value: str(ip_address(value)), None),
+    "time": (_stored_time, Time.time),
+    "timestamp": (_naive_utc, lambda value: value.replace(tzinfo=timezone.utc)),
+}

@@ -1,0 +1,194 @@
+"""What an application gets for a row: a `Row`, or an object of its class. This module does no I/O.
+
+Reads, merges and writes work on rows. A model converts them at the table's methods.
+"""
+
+from collections.abc import Callable, Iterable
+from typing import Any
+
+from ._codecs import INVALID_VALUE, Class, Codec, Counted, Field, codec
+from ._errors import InvalidRow
+from ._schema import Schema, quote
+from ._serialized import EditedMap, EditedSet, has_plain_keys, interner
+from ._values import CausalSet, Row, Rule, merge, newest, union
+
+Editor = Callable[[Any], object]
+
+
+class Model:
+    """The model of an untyped table, which converts nothing."""
+
+    def encode(self, values: dict[str, Any]) -> dict[str, Any]:
+        """Converts the application's values of these columns."""
+        return values
+
+    def decode(self, row: Row) -> Any:
+        return row
+
+    def decode_key(self, key: Iterable[Any]) -> tuple[Any, ...]:
+        """Converts the first columns of a primary key."""
+        return tuple(key)
+
+    def editor(self, function: Editor) -> Editor:
+        """Turns the application's edit into the edit of a row."""
+        return function
+
+    def merge(self, rule: Rule, column: str, versions: list[Row], values: list[Any]) -> Any:
+        return merge(rule, values)
+
+
+class ClassModel(Model):
+    """Maps the fields of a class to the columns with their names."""
+
+    def __init__(self, schema: Schema, cls: Any, rules: dict[str, Rule]) -> None:
+        self._schema = schema
+        self._rules = rules
+        self._class = Class(cls)
+        self.cls = cls
+        self.fields: dict[str, Field] = {}
+        for name, (hint, default) in self._class.members.items():
+            if name not in schema.types:
+                kind = "static" if schema.is_static else "regular"
+                raise ValueError(
+                    f"{cls.__name__}.{name} is no key column and no {kind} column of {schema.name}"
+                )
+            try:
+                self.fields[name] = Field(name, self._codec(name, hint), hint, default)
+            except TypeError as error:
+                message = f"{cls.__name__}.{name} cannot be a column of {schema.name}: {error}"
+                raise TypeError(message) from None
+        if missing := [column for column in schema.key if column not in self.fields]:
+            raise ValueError(f"{cls.__name__} lacks the key column {missing[0]!r} of {schema.name}")
+        self._counters = [name for name in self.fields if schema.types[name] == "counter"]
+        # The nodes do not tell these collections' null from their empty value.
+        self._none_if_empty = [
+            name
+            for name, field in self.fields.items()
+            if field.default is None and schema.empty(name) is not None
+        ]
+
+    def columns(self, item: Any) -> dict[str, Any]:
+        """Converts all fields of an object, except the counters that have not counted."""
+        if not isinstance(item, self.cls):
+            raise TypeError(f"expected {self.cls.__name__}, not {type(item).__name__}")
+        self._refuse_attributes(getattr(item, "__pydantic_extra__", None) or ())
+        values = {name: getattr(item, name) for name in self.fields}
+        return self.encode({c: it for c, it in values.items() if it or c not in self._counters})
+
+    def encode(self, values: dict[str, Any]) -> dict[str, Any]:
+        return {column: self._encode(column, value) for column, value in values.items()}
+
+    def decode(self, row: Row) -> Any:
+        values = vars(row)
+        if self._counters or self._none_if_empty:
+            values = values | {c: values.get(c) or None for c in self._none_if_empty}
+            values |= {c: 0 for c in self._counters if values.get(c) is None}
+        arguments: dict[str, Any] = {}
+        name = None
+        try:
+            for name, field in self.fields.items():
+                field.decode_into(arguments, values.get(name))
+            name = None
+            return self._class.build(arguments)
+        except INVALID_VALUE as error:
+            raise self._invalid(row, name, error) from error
+
+    def decode_key(self, key: Iterable[Any]) -> tuple[Any, ...]:
+        parts = []
+        for column, value in zip(self._schema.key, key, strict=False):
+            try:
+                parts.append(self.fields[column].inner.decode(value))
+            except INVALID_VALUE:
+                parts.append(value)
+        return tuple(parts)
+
+    def editor(self, function: Editor) -> Editor:
+        def edit(row: Row) -> object:
+            item = self.decode(row)
+            attributes = _attributes(item)
+            tracked = {name: self._track(item, name) for name in self.fields}
+            before = {name: self.fields[name].form(it) for name, it in tracked.items()}
+            result = function(item)
+            if isinstance(result, self.cls) and result is not item:
+                raise TypeError("the function must change the object in place")
+            self._refuse_attributes(_attributes(item) - attributes)
+            for name, field in self.fields.items():
+                value = getattr(item, name)
+                old = vars(row).get(name)
+                if field.form(value) != before[name]:
+                    row[name] = self._encode(name, value, old)
+                sets = [it for it in (tracked[name], value) if isinstance(it, EditedSet)]
+                if old and value and (added := [x for it in sets for x in it.added if x in value]):
+                    row[name] = _added_again(row[name], self._encode(name, added, old), old)
+            return None if result is item else result
+
+        return edit
+
+    def merge(self, rule: Rule, column: str, versions: list[Row], values: list[Any]) -> Any:
+        if rule in (CausalSet, newest, union):
+            return merge(rule, values)
+        field = self._field(column)
+        try:
+            decoded = [None if it is None else field.inner.decode(it) for it in values]
+        except INVALID_VALUE as error:
+            raise self._invalid(versions[0], column, error) from error
+        merged = merge(rule, decoded)
+        chosen = (old for old, it in zip(values, decoded, strict=True) if it is merged)
+        return next(chosen, None) or self._encode(column, merged)
+
+    def _codec(self, column: str, hint: Any) -> Codec:
+        kind = self._schema.kinds[column]
+        return Counted(kind, hint) if self._rules.get(column) is CausalSet else codec(kind, hint)
+
+    def _field(self, column: str) -> Field:
+        """Returns a field, also for a column that the class omits."""
+        if field := self.fields.get(column):
+            return field
+        inner = self._codec(column, Any) if column in self._schema.types else Codec(None)
+        return Field(column, inner, Any)
+
+    def _encode(self, column: str, value: Any, old: Any = None) -> Any:
+        try:
+            return self._field(column).encode(value, old)
+        except INVALID_VALUE as error:
+            kind = TypeError if isinstance(error, TypeError) else ValueError
+            raise kind(f"invalid value for the column {quote(column)}: {error}") from error
+
+    def _track(self, item: Any, name: str) -> Any:
+        """Makes a set record additions. It also finds a key that storing has rounded."""
+        value = getattr(item, name)
+        field = self.fields[name]
+        if isinstance(item, tuple):
+            return value
+        if type(value) is set:
+            value = EditedSet(value, interner(field.inner.key_form))
+        elif type(value) is dict and not has_plain_keys(field.kind):
+            value = EditedMap(value, interner(field.inner.key_form))
+        else:
+            return value
+        object.__setattr__(item, name, value)  # pydantic's assignment could copy it.
+        return value
+
+    def _refuse_attributes(self, names: Iterable[str]) -> None:
+        for name in names:
+            if not (name.startswith("_") or hasattr(self.cls, name)):
+                raise ValueError(f"cannot write {name!r}, which is no field of {self.cls.__name__}")
+
+    def _invalid(self, row: Row, column: str | None, error: Exception) -> InvalidRow:
+        key = self.decode_key(row[column] for column in self._schema.key)
+        # The message is logged, and a validator's error can quote a user's text.
+        cause = str(error).encode("unicode_escape").decode()
+        place = f" in the column {quote(column)}" if column else ""
+        message = f"the row {key!r} of {self._schema.name} is no {self.cls.__name__}{place}"
+        return InvalidRow(f"{message}: {cause}", key)
+
+
+def _attributes(item: Any) -> set[str]:
+    return {*getattr(item, "__dict__", ()), *(getattr(item, "__pydantic_extra__", None) or ())}
+
+
+def _added_again(elements: Any, added: Any, old: Any) -> Any:
+    """Marks the elements of a stored set that were added although they were present."""
+    result = elements if isinstance(elements, CausalSet | EditedSet) else EditedSet(elements)
+    result.update([element for element in added if element in old])
+    return result
