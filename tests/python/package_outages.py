@@ -206,6 +206,7 @@ def chat():
         deleted, *paths = (f"/{it['at']}/{it['id']}" for it in sent)
         check.assertEqual(call("DELETE", deleted)[0], 204)
         check.assertEqual(call("PUT", f"{deleted}/likes/late")[0], 404)
+        check.assertEqual(call("GET", "?at=0001-01-01T00:00:00%2B01:00")[0], 422)
         users = [f"user{number}" for number in range(200)]
         calls = [pool.submit(like, who) for who in users]
         next(as_completed(calls)).result()

@@ -14,6 +14,7 @@ import unittest
 from dataclasses import astuple, dataclass, field, make_dataclass, replace
 from datetime import UTC, date, datetime, timedelta
 from typing import Annotated, Literal, NewType
+from unittest import mock
 
 import pydantic
 from timeouts import TIMEOUTS
@@ -25,6 +26,7 @@ from starling import CausalSet, InvalidRow, union
 NOW = datetime(2026, 3, 8, 6, 59, 59, 123000, UTC)
 KEY = "lobby", NOW
 MESSAGE = "room text, at timestamp, text text, likes set<text>, mood text, other int"
+HOME_EDITS = {"city": "Oslo"}, {"zip": "1"}
 SLOT = "p int, c int, n int, PRIMARY KEY (p, c)"
 
 
@@ -93,7 +95,7 @@ class Typed(unittest.TestCase):
             name, messages = open_messages(mode)
             messages.delete(KEY)
             self.assertIsNone(messages.change(KEY, self.fail, create=False))
-            self.assertRaisesRegex(InvalidRow, "'text' is null", messages.change, KEY, self.fail)
+            self.assertRaisesRegex(InvalidRow, "no row.*'text'", messages.change, KEY, self.fail)
             self.assertRaises(InvalidRow, messages.update, KEY, mood=Mood.LOUD)
             likes = make_dataclass("Likes", [("room", str), ("at", datetime), ("likes", set)])
             db.table(name, likes).change(KEY, assign(), ttl=100)
@@ -216,6 +218,35 @@ class Typed(unittest.TestCase):
         race(table, KEY, lambda it: it.likes.clear(), like_again)
         self.assertEqual(table.get(KEY), Model(Room="lobby", at=NOW, likes={"ann"}))
 
+    def test_a_user_defined_value_can_have_only_nulls(self):
+        db.execute("CREATE TYPE home (city text, zip text)")
+        home = make_dataclass("Home", [("city", str, "?"), ("zip", str | None, None)])
+        cls = make_dataclass("User", [("k", int), ("home", home)])
+        for mode in "merge", "lww":
+            users = db.table(create("k int PRIMARY KEY, home home", mode), cls)
+            race(users, 1, *(lambda it, e=e: assign(**e)(it.home) for e in HOME_EDITS))
+            self.assertEqual(users.get(1).home, home("Oslo", "1"))
+            with self.assertRaisesRegex(ValueError, "'citty'"):
+                users.change(1, lambda it: setattr(it.home, "citty", "Rome"))
+
+    def test_a_validator_ends_no_scan_and_alters_no_write_silently(self):
+        @pydantic.dataclasses.dataclass
+        class Doubled:
+            p: int
+            c: int
+            n: int = pydantic.Field(0, alias="number")
+
+            def __post_init__(self):
+                self.n *= {1: 2}[self.c]
+
+        name = create(SLOT)
+        db.table(name).put((1, 2), n=1)
+        table = db.table(name, Doubled)
+        with self.assertLogs("starling") as logs:
+            table.put(Doubled(1, 1, number=1))
+            self.assertEqual([it.n for it in table.find()], [4])
+        self.assertRegex(str(logs.output), "changes the written 'n'.*KeyError")
+
     def test_mistakes_are_named_and_write_nothing(self):
         name, messages = open_messages()
         good = messages.get(KEY)
@@ -226,6 +257,7 @@ class Typed(unittest.TestCase):
         def opening(**hints):
             return lambda: db.table(name, make_dataclass("C", hints.items()))
 
+        wider = make_dataclass("Wider", [("other", int, 7)], bases=(Message,))
         key = {"room": str, "at": datetime}
         for kind, text, call in [
             (ValueError, '"at".*naive', put(at=NOW.replace(tzinfo=None))),
@@ -243,6 +275,8 @@ class Typed(unittest.TestCase):
             (ValueError, "'txet'.*no field", lambda: messages.change(KEY, assign(txet="a"))),
             (ValueError, 'write "room"', lambda: messages.change(KEY, assign(room="b"))),
             (TypeError, "in place", lambda: messages.change(KEY, replace)),
+            (ValueError, "'other'.*no field", lambda: messages.put(wider(*KEY, ""))),
+            (TypeError, "C.text.*SecretStr", opening(**key, text=pydantic.SecretStr)),
             (TypeError, "expected Message", lambda: messages.put(vars(good))),
             (ValueError, "sloppy", lambda: messages.change(KEY, id, sloppy=True, create=False)),
             (ValueError, "only edits", lambda: messages.using(edits_only=False)),
@@ -378,8 +412,8 @@ class Coroutines(unittest.IsolatedAsyncioTestCase):
             await asyncio.sleep(0)
             for task in tasks:
                 task.cancel()
-            await asyncio.wait(tasks)
             await self.db.close()
+            await asyncio.wait(tasks)
         locks = db.table("starling_locks.locks")
         self.assertTrue(locks.get("free").fencing_token)
         self.assertEqual([locks.get(name).owner for name in ("held", "free")], [None, None])
@@ -400,6 +434,44 @@ class Coroutines(unittest.IsolatedAsyncioTestCase):
         barrier.wait()
         await self.db.close()
         self.assertEqual(cells(self.name, "n"), [(2,)])
+
+    async def test_a_cancelled_put_many_takes_no_more(self):
+        queue = asyncio.Queue()
+
+        async def source():
+            try:
+                yield Slot(1, 1, 1)
+                queue.put_nowait("waiting")
+                await asyncio.Event().wait()
+            finally:
+                queue.put_nowait("ended")
+
+        task = asyncio.create_task(self.slots.put_many(source()))
+        await queue.get()
+        task.cancel()
+        self.assertEqual(await asyncio.wait_for(queue.get(), 60), "ended")
+
+    async def test_rows_precede_an_error_and_a_call_without_a_thread_writes_nothing(self):
+        name = create(SLOT)
+        for values in (1, 1), (2, 1), (2, 2):
+            db.execute(f"INSERT INTO {name} (p, c, n) VALUES (1, ?, ?)", values)
+        slots = await self.db.table(name, Slot)
+        rows = slots.range(1)
+        self.assertEqual(await anext(rows), Slot(1, 1, 1))
+        with self.assertRaises(starling.Conflict):
+            await anext(rows)
+        barrier = threading.Barrier(2, timeout=60)
+        busy = asyncio.create_task(slots.change((1, 1), lambda _: barrier.wait()))
+        await asyncio.sleep(0)
+        refusal = mock.patch("threading.Thread.start", side_effect=RuntimeError("no thread"))
+        with refusal, contextlib.suppress(starling.NotApplied):
+            refused = True
+            await slots.put(Slot(2, 1, 1))
+            refused = False
+        barrier.wait()
+        await busy
+        await self.db.close()
+        self.assertEqual(db.table(name).get((2, 1)) is None, refused)
 
     async def test_a_forked_child_has_its_own_pool(self):
         await asyncio.gather(*(self.slots.get((1, c)) for c in range(100)))

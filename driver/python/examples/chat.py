@@ -19,6 +19,7 @@ from datetime import datetime, timezone
 from typing import Annotated
 from uuid import UUID, uuid4
 
+from annotated_types import Interval
 from fastapi import Body, Depends, FastAPI, HTTPException, Path, Query, Request
 from fastapi.responses import JSONResponse
 from pydantic import AwareDatetime
@@ -56,6 +57,8 @@ async def lifespan(app: FastAPI) -> AsyncIterator[None]:
 app = FastAPI(lifespan=lifespan)
 
 Name = Annotated[str, Path(max_length=100)]
+FIRST, LAST = (datetime(year, 1, 1, tzinfo=timezone.utc) for year in (2000, 3000))
+Time = Annotated[AwareDatetime, Interval(gt=FIRST, lt=LAST)]
 
 
 async def table() -> starling.aio.TypedTable[Message]:
@@ -63,7 +66,7 @@ async def table() -> starling.aio.TypedTable[Message]:
     return messages
 
 
-async def message_key(room: Name, at: AwareDatetime, id: UUID) -> tuple[str, datetime, UUID]:
+async def message_key(room: Name, at: Time, id: UUID) -> tuple[str, datetime, UUID]:
     return room, at, id
 
 
@@ -82,7 +85,7 @@ async def send(
 async def history(
     messages: Messages,
     room: Name,
-    at: AwareDatetime | None = None,
+    at: Time | None = None,
     id: UUID | None = None,
     limit: Annotated[int, Query(ge=1, le=200)] = 50,
 ) -> list[Message]:

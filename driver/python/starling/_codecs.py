@@ -23,7 +23,7 @@ from cassandra.util import Date, Duration, Time
 
 from ._requests import log
 from ._serialized import INTEGERS, PROTOCOL_VERSION, TEXTS, fields, plain, same, serialized
-from ._values import CausalSet, FrozenMap, stored
+from ._values import CausalSet, _FrozenMap, stored
 
 INVALID_VALUE = (ArithmeticError, TypeError, ValueError, struct.error)
 
@@ -41,6 +41,13 @@ _PYTHON_TYPES: dict[str, type] = {
     "duration": timedelta,
     "time": time,
     "timestamp": datetime,
+}
+# pydantic's annotations for constrained values of the plain types.
+_MARKERS = {
+    **dict.fromkeys(TEXTS, ("EmailStr",)),
+    "date": ("FutureDate", "PastDate"),
+    "inet": ("IPvAnyAddress",),
+    "timestamp": ("AwareDatetime", "FutureDatetime", "PastDatetime"),
 }
 _ACCEPTED: dict[str, Any] = {
     **dict.fromkeys([*INTEGERS, "counter"], Integral),
@@ -90,6 +97,7 @@ class Field(Codec):
         self.default = default
         is_optional = not {NoneType, Any}.isdisjoint(_options(hint))
         self.takes_none = default is None or (is_optional and default is _NO_DEFAULT)
+        self.is_required = default is _NO_DEFAULT and not is_optional
 
     def decode_into(self, arguments: dict[Any, Any], value: Any) -> None:
         """Adds the field to the arguments of its class, unless that has a default for a null."""
@@ -97,20 +105,20 @@ class Field(Codec):
             arguments[self.name] = self.inner.decode(value)
         elif self.takes_none:
             arguments[self.name] = None
-        elif self.default is _NO_DEFAULT:
+        elif self.is_required:
             raise ValueError(f"the required field {self.name!r} is null")
 
     def encode(self, value: Any, old: Any = None) -> Any:
         if value is not None:
             return self.inner.encode(value, old)
         if not self.takes_none:
-            result = "be unreadable" if self.default is _NO_DEFAULT else "read as its default"
+            result = "be unreadable" if self.is_required else "read as its default"
             raise ValueError(f"None in the field {self.name!r} would {result}")
         return None
 
 
 class Class:
-    """The fields of a dataclass, a pydantic model or a named tuple."""
+    """The fields of a dataclass or a pydantic model."""
 
     def __init__(self, cls: Any) -> None:
         self.cls = cls
@@ -118,31 +126,49 @@ class Class:
         """The annotation and the default of each field. A factory stands for its default."""
         self._set_later: list[str] = []
         self._has_aliases = False
-        if isinstance(cls, type) and dataclasses.is_dataclass(cls):
+        if not isinstance(cls, type):
+            raise TypeError(f"expected a dataclass or a pydantic model, not {cls!r}")
+        if infos := getattr(cls, "__pydantic_fields__", None) or getattr(cls, "model_fields", None):
+            for name, info in infos.items():
+                default = _NO_DEFAULT if info.is_required() else info.default
+                self.members[name] = info.annotation, default
+                self._has_aliases |= info.validation_alias is not None
+        elif dataclasses.is_dataclass(cls):
             hints = get_type_hints(cls)
             for it in dataclasses.fields(cls):
                 default = it.default_factory if it.default is _NO_DEFAULT else it.default
                 self.members[it.name] = hints[it.name], default
             self._set_later = [it.name for it in dataclasses.fields(cls) if not it.init]
-        elif isinstance(cls, type) and hasattr(cls, "model_fields"):
-            for name, info in cls.model_fields.items():
-                default = _NO_DEFAULT if info.is_required() else info.default
-                self.members[name] = info.annotation, default
-                self._has_aliases |= info.validation_alias is not None
-        elif isinstance(cls, type) and hasattr(cls, "_field_defaults"):
-            for name, hint in get_type_hints(cls).items():
-                self.members[name] = hint, cls._field_defaults.get(name, _NO_DEFAULT)
+            for name, hint in hints.items():
+                if isinstance(hint, dataclasses.InitVar) and not hasattr(cls, name):
+                    raise TypeError(f"the InitVar {cls.__name__}.{name} needs a default")
         else:
             raise TypeError(f"expected a dataclass or a pydantic model, not {_name(cls)}")
 
     def build(self, arguments: dict[str, Any]) -> Any:
-        if self._has_aliases:
-            return self.cls.model_validate(arguments, by_alias=False, by_name=True)
         later = {name: arguments.pop(name) for name in self._set_later if name in arguments}
-        instance = self.cls(**arguments)
+        try:
+            if self._has_aliases:
+                validator = self.cls.__pydantic_validator__
+                return validator.validate_python(arguments, by_alias=False, by_name=True)
+            instance = self.cls(**arguments)
+        except Exception as error:  # The application's validators can raise anything.
+            raise ValueError(f"{type(error).__name__}: {error}") from error
         for name, value in later.items():
             object.__setattr__(instance, name, value)
         return instance
+
+    def check(self, value: Any) -> None:
+        """Refuses an object with values that a write would drop, such as a misspelt attribute."""
+        _require(value, self.cls, _name(self.cls))
+        names = [*(getattr(value, "__pydantic_extra__", None) or ())]
+        if type(value) is not self.cls:
+            names += Class(type(value)).members
+        if not hasattr(value, "__post_init__"):  # That may set attributes of its own.
+            names += getattr(value, "__dict__", ())
+        for name in names:
+            if not (name in self.members or name.startswith("_") or hasattr(self.cls, name)):
+                raise ValueError(f"cannot write {name!r}, which is no field of {_name(self.cls)}")
 
 
 def codec(kind: Any, hint: Any, is_hashed: bool = False) -> Codec:
@@ -213,9 +239,7 @@ class _Scalar(Codec):
             self._enum = options[0]
             options = [type(member.value) for member in self._enum]
         for option in options:
-            # pydantic checks its own types, such as `AwareDatetime`, when it builds the object.
-            is_pydantic = getattr(option, "__module__", "").startswith("pydantic.")
-            if option not in (Any, self._type) and not is_pydantic:
+            if option not in (Any, self._type) and _name(option) not in _MARKERS.get(name, ()):
                 found = f"{_name(self._enum)} with values of " * bool(self._enum) + _name(option)
                 raise TypeError(f"{found} does not fit {name}, which needs {_name(self._type)}")
 
@@ -264,7 +288,7 @@ class _Map(Codec):
         super().__init__(kind)
         self._key = codec(kind.subtypes[0], key_hint, True)
         self._item = codec(kind.subtypes[1], item_hint, is_hashed)
-        self._make = FrozenMap if is_hashed else dict
+        self._make = _FrozenMap if is_hashed else dict
 
     def decode(self, value: Any) -> Any:
         return self._make((self._key.decode(k), self._item.decode(v)) for k, v in value.items())
@@ -299,10 +323,12 @@ class _Record(Codec):
         return self._shape.build(arguments) if self._shape else tuple(arguments.values())
 
     def encode(self, value: Any, old: Any = None) -> Any:
-        cls = self._shape.cls if self._shape else tuple
-        _require(value, cls, _name(cls))
-        if not self._shape and len(value) != len(self._parts):
-            raise ValueError(f"expected a tuple of {len(self._parts)} values, not {len(value)}")
+        if self._shape:
+            self._shape.check(value)
+        else:
+            _require(value, tuple, "tuple")
+            if len(value) != len(self._parts):
+                raise ValueError(f"expected {len(self._parts)} values, not {len(value)}")
         get: Callable[[Any, Any], Any] = getattr if self._shape else operator.getitem
         values = self._values(old)
         before = None if old is None else self.decode(old)
@@ -374,6 +400,8 @@ def _options(hint: Any) -> list[Any]:
         return [*dict.fromkeys(map(type, get_args(hint)))]
     if origin is Annotated:
         return _options(get_args(hint)[0])
+    if hasattr(origin, "__value__"):  # A generic `type` statement.
+        return _options(origin.__value__[get_args(hint)])
     # A `NewType`, or a `type` statement.
     aliased = getattr(hint, "__supertype__", None) or getattr(hint, "__value__", None)
     return _options(aliased) if aliased else [hint]

@@ -3,6 +3,8 @@
 from collections.abc import Sequence
 from typing import Any
 
+from ._values import Row
+
 
 class Error(Exception):
     """The base class of this package's exceptions."""
@@ -35,7 +37,9 @@ class OutcomeUnknown(Error):
 class Conflict(Error):
     """The `versions` of a row differ in `columns` that have no rule. Nothing was written."""
 
-    def __init__(self, message: str, columns: Sequence[str] = (), versions: Sequence[Any] = ()):
+    def __init__(
+        self, message: str, columns: Sequence[str] = (), versions: Sequence[Row | Any] = ()
+    ) -> None:
         super().__init__(message)
         self.columns = columns
         self.versions = versions

@@ -94,6 +94,10 @@ class Claim:
                 else:  # An earlier attempt may have been applied.
                     is_ours = owner == self._owner and self._renew()
             except Error as error:
+                # After an unknown outcome, the lock may be ours, and must be released.
+                may_be_ours = attempts.unknown or not isinstance(error, NotApplied)
+                if self.abandoned.is_set() and not may_be_ours:
+                    raise
                 attempts.failed(error)
                 continue
             # A slow claim leaves too little of the lease, so the next round renews it first.

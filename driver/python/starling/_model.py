@@ -4,10 +4,12 @@ Reads, merges and writes work on rows. A model converts them at the table's meth
 """
 
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from typing import Any
 
 from ._codecs import INVALID_VALUE, Class, Codec, Counted, Field, codec
 from ._errors import InvalidRow
+from ._requests import log
 from ._schema import Schema, quote
 from ._serialized import EditedMap, EditedSet, has_plain_keys, interner
 from ._values import CausalSet, Row, Rule, merge, newest, union
@@ -23,6 +25,10 @@ class Model:
         return values
 
     def decode(self, row: Row) -> Any:
+        return row
+
+    def decode_written(self, row: Row, columns: Iterable[str]) -> Any:
+        """Decodes a row before these columns of it are written."""
         return row
 
     def decode_key(self, key: Iterable[Any]) -> tuple[Any, ...]:
@@ -60,7 +66,11 @@ class ClassModel(Model):
         if missing := [column for column in schema.key if column not in self.fields]:
             raise ValueError(f"{cls.__name__} lacks the key column {missing[0]!r} of {schema.name}")
         self._counters = [name for name in self.fields if schema.types[name] == "counter"]
-        # The nodes do not tell these collections' null from their empty value.
+        # The nodes do not tell these columns' null from their empty value.
+        self._empty_if_null: dict[str, Any] = dict.fromkeys(self._counters, 0)
+        for name, field in self.fields.items():
+            if field.is_required and schema.has_fields(name):
+                self._empty_if_null[name] = ()
         self._none_if_empty = [
             name
             for name, field in self.fields.items()
@@ -71,7 +81,7 @@ class ClassModel(Model):
         """Converts all fields of an object, except the counters that have not counted."""
         if not isinstance(item, self.cls):
             raise TypeError(f"expected {self.cls.__name__}, not {type(item).__name__}")
-        self._refuse_attributes(getattr(item, "__pydantic_extra__", None) or ())
+        self._class.check(item)
         values = {name: getattr(item, name) for name in self.fields}
         return self.encode({c: it for c, it in values.items() if it or c not in self._counters})
 
@@ -80,9 +90,9 @@ class ClassModel(Model):
 
     def decode(self, row: Row) -> Any:
         values = vars(row)
-        if self._counters or self._none_if_empty:
+        if self._empty_if_null or self._none_if_empty:
             values = values | {c: values.get(c) or None for c in self._none_if_empty}
-            values |= {c: 0 for c in self._counters if values.get(c) is None}
+            values |= {c: it for c, it in self._empty_if_null.items() if values.get(c) is None}
         arguments: dict[str, Any] = {}
         name = None
         try:
@@ -92,6 +102,20 @@ class ClassModel(Model):
             return self._class.build(arguments)
         except INVALID_VALUE as error:
             raise self._invalid(row, name, error) from error
+
+    def decode_written(self, row: Row, columns: Iterable[str]) -> Any:
+        try:
+            item = self.decode(row)
+        except InvalidRow as error:
+            error.args = (f"nothing was written, because then {error}",)
+            raise
+        for name in columns:
+            if (field := self.fields.get(name)) and row[name]:
+                written = field.inner.decode(row[name])
+                read = getattr(item, name)
+                if read != written and field.form(read) != field.form(written):
+                    log.warning("%s changes the written %r when it reads it", self.cls, name)
+        return item
 
     def decode_key(self, key: Iterable[Any]) -> tuple[Any, ...]:
         parts = []
@@ -105,18 +129,19 @@ class ClassModel(Model):
     def editor(self, function: Editor) -> Editor:
         def edit(row: Row) -> object:
             item = self.decode(row)
-            attributes = _attributes(item)
             tracked = {name: self._track(item, name) for name in self.fields}
             before = {name: self.fields[name].form(it) for name, it in tracked.items()}
             result = function(item)
             if isinstance(result, self.cls) and result is not item:
                 raise TypeError("the function must change the object in place")
-            self._refuse_attributes(_attributes(item) - attributes)
+            self._class.check(item)
             for name, field in self.fields.items():
                 value = getattr(item, name)
                 old = vars(row).get(name)
                 if field.form(value) != before[name]:
                     row[name] = self._encode(name, value, old)
+                    if old is None and value is not None:
+                        row[name] = self._without_defaults(name, value) or row[name]
                 sets = [it for it in (tracked[name], value) if isinstance(it, EditedSet)]
                 if old and value and (added := [x for it in sets for x in it.added if x in value]):
                     row[name] = _added_again(row[name], self._encode(name, added, old), old)
@@ -158,8 +183,6 @@ class ClassModel(Model):
         """Makes a set record additions. It also finds a key that storing has rounded."""
         value = getattr(item, name)
         field = self.fields[name]
-        if isinstance(item, tuple):
-            return value
         if type(value) is set:
             value = EditedSet(value, interner(field.inner.key_form))
         elif type(value) is dict and not has_plain_keys(field.kind):
@@ -169,10 +192,13 @@ class ClassModel(Model):
         object.__setattr__(item, name, value)  # pydantic's assignment could copy it.
         return value
 
-    def _refuse_attributes(self, names: Iterable[str]) -> None:
-        for name in names:
-            if not (name.startswith("_") or hasattr(self.cls, name)):
-                raise ValueError(f"cannot write {name!r}, which is no field of {self.cls.__name__}")
+    def _without_defaults(self, name: str, value: Any) -> Any:
+        """Encodes the edit of a null user-defined value, if its other fields can stay null."""
+        if name in self._schema.types and self._schema.has_fields(name):
+            with suppress(ValueError):
+                parts = self._encode(name, value, old=())
+                return parts if any(part is not None for part in parts) else None
+        return None
 
     def _invalid(self, row: Row, column: str | None, error: Exception) -> InvalidRow:
         key = self.decode_key(row[column] for column in self._schema.key)
@@ -181,10 +207,6 @@ class ClassModel(Model):
         place = f" in the column {quote(column)}" if column else ""
         message = f"the row {key!r} of {self._schema.name} is no {self.cls.__name__}{place}"
         return InvalidRow(f"{message}: {cause}", key)
-
-
-def _attributes(item: Any) -> set[str]:
-    return {*getattr(item, "__dict__", ()), *(getattr(item, "__pydantic_extra__", None) or ())}
 
 
 def _added_again(elements: Any, added: Any, old: Any) -> Any:

@@ -164,6 +164,7 @@ class Client:
             result = self.run(request, Attempts(max(retry_for, self.retry_for)))
             yield from result.rows
             request.paging_state = result.paging_state
+            request.page_rows = min(2 * request.page_rows, PAGE_ROWS)
             if not result.paging_state:
                 return
 

@@ -8,12 +8,12 @@ from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import contextmanager
 from copy import copy
 from itertools import islice
-from typing import TYPE_CHECKING, Any, Generic, Literal, overload
+from typing import Any, Generic, Literal, TypeVar, overload
 
 from ._bulk import Prepared, write_all
 from ._changes import Page, follow, typed_page
 from ._edit import Edit
-from ._errors import Error, InvalidContext, NotApplied
+from ._errors import Error, InvalidContext, InvalidRow, NotApplied
 from ._history import History, RowHistory
 from ._model import ClassModel, Editor
 from ._ranges import Range, parse_bound
@@ -24,8 +24,7 @@ from ._store import Options, store
 from ._values import CausalSet, R, Reading, Row, Rule, T, newest
 from ._write import Write
 
-if TYPE_CHECKING:
-    from typing_extensions import Self
+_Self = TypeVar("_Self", bound="BaseTable[Any]")
 
 
 class BaseTable(Generic[R]):
@@ -40,15 +39,15 @@ class BaseTable(Generic[R]):
         self._ttl: int | None = None
         self._history: History | None = None
 
-    def using(
-        self,
+    def using(  # noqa: PYI019 (Python 3.10 has no Self)
+        self: _Self,
         *,
         consistency: str | None = None,
         edits_only: bool | None = None,
         sloppy: bool | None = None,
         ttl: int | None = None,
         causal: bool | None = None,
-    ) -> "Self":
+    ) -> _Self:
         """Returns a handle with other options. It sends no request.
 
         With `edits_only`, `change` writes only its edit to a siblings table too. `sloppy` and `ttl`
@@ -278,9 +277,13 @@ class BaseTable(Generic[R]):
             if context is not None and seen.context:
                 seen = seen._replace(context=covered)
             old = reader.resolve(reader.versions_or_empty(seen, key), assigned)
-            edit = Edit(seen.schema, old, function, method)
-            # A row that the class cannot hold must not be written.
-            result = reader.model.decode(edit.row)
+            try:
+                edit = Edit(seen.schema, old, function, method)
+                result = reader.model.decode_written(edit.row, edit.columns)
+            except InvalidRow as error:
+                if not (seen.versions or options.inserts):
+                    error.args = (f"{method}() found no row, which put() creates; {error}",)
+                raise
             store(reader, key, seen, history, edit, options)
             return result
 
@@ -369,6 +372,10 @@ class BaseTable(Generic[R]):
 
 class Table(BaseTable[Row]):
     """A table whose rows are `Row`s; see `Database.table`."""
+
+    def get(self, key: Any) -> Row | None:
+        versions = self.versions(key)  # Programs patch this method.
+        return self._reader.resolve(versions) if versions else None
 
     def put(self, key: Any, /, **columns: Any) -> Row:
         """Replaces the row with one that has only these columns, and returns it."""

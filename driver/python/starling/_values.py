@@ -132,7 +132,7 @@ def decoded(value: Any, is_hashed: bool = False) -> Any:
         # The driver's map finds a key by serializing it again, which fails for such a date.
         pairs = getattr(value, "_items", None) or value.items()
         items = {decoded(key, True): decoded(item, is_hashed) for key, item in pairs}
-        return FrozenMap(items) if is_hashed else items
+        return _FrozenMap(items) if is_hashed else items
     if isinstance(value, SortedSet):
         return (frozenset if is_hashed else set)(decoded(item, True) for item in value)
     if isinstance(value, list | tuple):
@@ -146,6 +146,6 @@ def stored(value: Any) -> Any:
     return value.counts if isinstance(value, CausalSet) else value
 
 
-class FrozenMap(dict[Any, Any]):
+class _FrozenMap(dict[Any, Any]):
     def __hash__(self) -> int:  # type: ignore[override]
         return hash(frozenset(self.items()))

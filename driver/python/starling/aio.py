@@ -15,13 +15,22 @@ import asyncio
 import math
 import os
 import threading
-from collections.abc import AsyncIterable, AsyncIterator, Callable, Iterable, Iterator, Sequence
+from collections.abc import (
+    AsyncGenerator,
+    AsyncIterable,
+    Callable,
+    Coroutine,
+    Iterable,
+    Iterator,
+    Sequence,
+)
+from concurrent import futures
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from contextvars import copy_context
 from functools import partial, update_wrapper
 from itertools import islice
-from typing import TYPE_CHECKING, Any, Generic, Literal, ParamSpec, overload
+from typing import Any, Generic, Literal, ParamSpec, TypeVar, overload
 
 from . import _database, _table
 from ._changes import Page
@@ -29,46 +38,80 @@ from ._errors import NotApplied
 from ._lock import DEFAULT_KEYSPACE, Claim, Lease
 from ._values import R, Reading, Row, Rule, T
 
-if TYPE_CHECKING:
-    from collections.abc import Coroutine
-
-    from typing_extensions import Self
-
 __all__ = ["Database", "Table", "TypedTable", "connect", "wrap"]
 
 POOL_THREADS = 32
+# During an outage, running calls would otherwise delay `close` for all their retries.
+CLOSE_WAIT_S = 5
 
 _CHUNK_ROWS = 100
 _P = ParamSpec("_P")
+_Self = TypeVar("_Self", bound="_BaseTable[Any]")
 _END: Any = object()
 
 
-class _Pool:
-    """The threads of one database. The child of a fork has none, and so starts its own."""
+class _Threads:
+    """The work of one database in one process."""
 
     def __init__(self) -> None:
-        self._executors: dict[int, ThreadPoolExecutor] = {}
+        self.executor = ThreadPoolExecutor(POOL_THREADS, "starling")
+        self.calls: set[Future[Any]] = set()
+        self.locks: dict[Future[Any], tuple[Claim, Any]] = {}
+        """The end of each lock's thread, with its claim and the task that has asked for it."""
+
+
+class _Pool:
+    """The child of a fork has no threads, and so starts its own."""
+
+    def __init__(self) -> None:
+        self._processes: dict[int, _Threads] = {}
 
     @property
-    def executor(self) -> ThreadPoolExecutor:
-        return self._executors.get(os.getpid()) or self._executors.setdefault(
-            os.getpid(), ThreadPoolExecutor(POOL_THREADS, "starling")
-        )
+    def threads(self) -> _Threads:
+        pid = os.getpid()
+        return self._processes.get(pid) or self._processes.setdefault(pid, _Threads())
 
     async def call(self, function: Callable[_P, T], /, *args: _P.args, **named: _P.kwargs) -> T:
-        call = partial(function, *args, **named)
-        try:
-            future = self.executor.submit(copy_context().run, _guarded, call)
-        except RuntimeError as error:
-            raise NotApplied("the connection is closed") from error
+        future = _start(partial(function, *args, **named), self.threads.executor)
+        return await self.track(future)
+
+    async def track(self, future: Future[T]) -> T:
+        self.threads.calls.add(future)
+        future.add_done_callback(self.threads.calls.discard)
         return await asyncio.wrap_future(future)
 
-    async def iterate(self, rows: Iterator[T]) -> AsyncIterator[T]:
-        while chunk := await self.call(lambda: [*islice(rows, _CHUNK_ROWS)]):
+    async def iterate(self, rows: Iterator[T]) -> AsyncGenerator[T, None]:
+        chunk: list[T] = []
+        while True:
+            error = None
+            try:
+                await self.call(chunk.extend, islice(rows, _CHUNK_ROWS))
+            except Exception as caught:  # noqa: BLE001 (the rows before it come first)
+                error = caught
             for row in chunk:
                 yield row
+            if error:
+                raise error
             if len(chunk) < _CHUNK_ROWS:
                 return
+            chunk.clear()
+
+    def drain(self) -> Callable[[], None]:
+        """Returns a function that waits for the calls, and for the locks that are ending."""
+        threads = self._processes.pop(os.getpid(), None) or _Threads()
+        ending = [
+            ended
+            for ended, (claim, task) in threads.locks.copy().items()
+            if claim.abandoned.is_set()
+            or (task is not asyncio.current_task() and getattr(task, "cancelling", int)())
+        ]
+
+        def wait_for_all() -> None:
+            futures.wait(threads.calls.copy(), CLOSE_WAIT_S)
+            futures.wait(ending)
+            threads.executor.shutdown(wait=False)
+
+        return wait_for_all
 
 
 class _BaseTable(Generic[R]):
@@ -78,15 +121,15 @@ class _BaseTable(Generic[R]):
         self._table = table
         self._pool = pool
 
-    def using(
-        self,
+    def using(  # noqa: PYI019 (Python 3.10 has no Self)
+        self: _Self,
         *,
         consistency: str | None = None,
         edits_only: bool | None = None,
         sloppy: bool | None = None,
         ttl: int | None = None,
         causal: bool | None = None,
-    ) -> "Self":
+    ) -> _Self:
         table = self._table.using(
             consistency=consistency, edits_only=edits_only, sloppy=sloppy, ttl=ttl, causal=causal
         )
@@ -111,7 +154,7 @@ class _BaseTable(Generic[R]):
     ) -> Reading[R]:
         return await self._pool.call(self._table.read, key, sloppy=sloppy, context=context)
 
-    def find(self, /, **equal: Any) -> AsyncIterator[R]:
+    def find(self, /, **equal: Any) -> AsyncGenerator[R, None]:
         return self._pool.iterate(self._table.find(**equal))
 
     def range(
@@ -124,7 +167,7 @@ class _BaseTable(Generic[R]):
         before: Any = None,
         descending: bool = False,
         limit: int | None = None,
-    ) -> AsyncIterator[R]:
+    ) -> AsyncGenerator[R, None]:
         bounds = {"after": after, "start": start, "end": end, "before": before}
         rows = self._table.range(partition, descending=descending, limit=limit, **bounds)
         return self._pool.iterate(rows)
@@ -166,7 +209,7 @@ class _BaseTable(Generic[R]):
 
     async def follow(
         self, position: bytes | None = None, *, snapshot: bool = False
-    ) -> AsyncIterator[Page[R]]:
+    ) -> AsyncGenerator[Page[R], None]:
         pages = self._table.follow(position, snapshot=snapshot)
         while True:
             yield await asyncio.wrap_future(_start(partial(next, pages)))
@@ -193,22 +236,29 @@ class TypedTable(_BaseTable[T]):
         """A plain iterable is read in a thread. After a cancellation, no more objects are taken."""
         loop = asyncio.get_running_loop()
         source: Any = aiter(items) if isinstance(items, AsyncIterable) else iter(items)
-        ended = threading.Event()
+        cancelled = threading.Event()
+        pending: list[Future[Any]] = []
 
         async def next_item() -> Any:
-            return await anext(source, _END)
+            return _END if cancelled.is_set() else await anext(source, _END)
 
-        def take() -> Any:
-            if ended.is_set():
-                return _END
-            if isinstance(source, Iterator):
-                return next(source, _END)
-            return asyncio.run_coroutine_threadsafe(next_item(), loop).result()
+        def taken() -> Iterator[T]:
+            while not cancelled.is_set():
+                if isinstance(source, Iterator):
+                    item = next(source, _END)
+                else:
+                    pending[:] = [asyncio.run_coroutine_threadsafe(next_item(), loop)]
+                    item = pending[0].result()
+                if item is _END:
+                    return
+                yield item
 
         try:
-            return await asyncio.wrap_future(_start(lambda: self._table.put_many(_until_end(take))))
+            return await self._pool.track(_start(partial(self._table.put_many, taken())))
         finally:
-            ended.set()
+            cancelled.set()
+            for future in pending:
+                future.cancel()
 
 
 class Database(AbstractAsyncContextManager["Database"]):
@@ -239,7 +289,7 @@ class Database(AbstractAsyncContextManager["Database"]):
         *,
         wait: float = math.inf,
         table: str = f"{DEFAULT_KEYSPACE}.locks",
-    ) -> AsyncIterator[Lease]:
+    ) -> AsyncGenerator[Lease, None]:
         """Holds a lock during an `async with` block. If cancelled, it releases what it gets."""
         claim = Claim(self._database._client, table, name, ttl)
         acquired = Future[Lease]()
@@ -257,13 +307,15 @@ class Database(AbstractAsyncContextManager["Database"]):
             return None
 
         ended = _start(hold)
+        locks = self._pool.threads.locks
+        locks[ended] = claim, asyncio.current_task()
+        ended.add_done_callback(locks.pop)
         try:
             yield await asyncio.wrap_future(acquired)
         finally:
             claim.abandoned.set()
-            # `close` and the exit of the process wait for the pool, and so for the release.
-            with suppress(RuntimeError):
-                self._pool.executor.submit(ended.result)
+            with suppress(RuntimeError):  # The exit of the process waits for this thread.
+                threading.Thread(target=futures.wait, args=([ended],), daemon=False).start()
             error = await asyncio.wrap_future(ended) if acquired.done() else None
         if error:
             raise error
@@ -274,10 +326,12 @@ class Database(AbstractAsyncContextManager["Database"]):
         return await self._pool.call(self._database.execute, cql, values, consistency=consistency)
 
     async def close(self) -> None:
-        """Waits for the calls that have begun, and closes the connections that `connect` opened."""
+        """Waits briefly for running calls, and closes the connections that `connect` opened."""
+        await asyncio.sleep(0)  # Before Python 3.11, a task does not show a pending cancellation.
+        wait_for_all = self._pool.drain()
 
         def close() -> None:
-            self._pool.executor.shutdown()
+            wait_for_all()
             self._database.close()
 
         await asyncio.wrap_future(_start(close))
@@ -288,7 +342,7 @@ class Database(AbstractAsyncContextManager["Database"]):
 
 def _opening(
     function: Callable[_P, _database.Database],
-) -> Callable[_P, "Coroutine[Any, Any, Database]"]:
+) -> Callable[_P, Coroutine[Any, Any, Database]]:
     async def open_database(*args: _P.args, **named: _P.kwargs) -> Database:
         opened = _start(partial(function, *args, **named))
         try:
@@ -308,28 +362,30 @@ def _wrap_table(table: Any, pool: _Pool) -> Any:
     return TypedTable(table, pool) if isinstance(table, _table.TypedTable) else Table(table, pool)
 
 
-def _until_end(take: Callable[[], T]) -> Iterator[T]:
-    while (item := take()) is not _END:
-        yield item
-
-
-def _start(function: Callable[[], T]) -> Future[T]:
-    """Calls a function in a new thread, which does not keep the process from exiting."""
+def _start(function: Callable[[], T], executor: ThreadPoolExecutor | None = None) -> Future[T]:
+    """Calls a function in a pool, or else in a thread that does not delay the process's exit."""
     future = Future[T]()
-    future.set_running_or_notify_cancel()
+    context = copy_context()
+    if not executor:
+        future.set_running_or_notify_cancel()
 
     def run() -> None:
+        if executor and not future.set_running_or_notify_cancel():
+            return
         try:
-            future.set_result(_guarded(function))
+            future.set_result(context.run(function))
+        except StopIteration:  # asyncio would never wake the caller.
+            future.set_exception(RuntimeError("the function raised StopIteration"))
         except BaseException as error:  # noqa: BLE001 (the task raises it)
             future.set_exception(error)
 
-    threading.Thread(target=copy_context().run, args=(run,), daemon=True).start()
-    return future
-
-
-def _guarded(function: Callable[[], T]) -> T:
     try:
-        return function()
-    except StopIteration as error:  # asyncio would never wake the caller.
-        raise RuntimeError("the function raised StopIteration") from error
+        if executor:
+            executor.submit(run)
+        else:
+            threading.Thread(target=run, daemon=True).start()
+    except RuntimeError as error:
+        # A pool that cannot start a thread has queued the call, and another may have begun it.
+        if not executor or future.cancel():
+            raise NotApplied(f"cannot run the call: {error}") from error
+    return future
