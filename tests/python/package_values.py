@@ -109,7 +109,7 @@ SIMPLE = [
     ("varint", int, integer(200)),
     ("float", float, real("f")),
     ("double", float, real("d")),
-    ("decimal", Decimal, lambda: Decimal(f"{number(-(10**40), 10**40)}E{number(-50, 50)}")),
+    ("decimal", Decimal, lambda: Decimal(f"{number(-(10**40), 10**40)}50E{number(-50, 50)}")),
     ("date", date, day),
     ("time", time, time_of_day),
     ("timestamp", datetime, moment),

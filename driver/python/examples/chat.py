@@ -57,7 +57,8 @@ async def lifespan(app: FastAPI) -> AsyncIterator[None]:
 app = FastAPI(lifespan=lifespan)
 
 Name = Annotated[str, Path(max_length=100)]
-FIRST, LAST = (datetime(year, 1, 1, tzinfo=timezone.utc) for year in (2000, 3000))
+FIRST = datetime(2000, 1, 1, tzinfo=timezone.utc)
+LAST = datetime(3000, 1, 1, tzinfo=timezone.utc)
 Time = Annotated[AwareDatetime, Interval(gt=FIRST, lt=LAST)]
 
 
