@@ -11,6 +11,7 @@ import random
 import signal
 import threading
 import unittest
+from concurrent import futures
 from dataclasses import astuple, dataclass, field, make_dataclass, replace
 from datetime import UTC, date, datetime, timedelta
 from typing import Annotated, Literal, NewType
@@ -446,8 +447,17 @@ class Coroutines(unittest.IsolatedAsyncioTestCase):
             finally:
                 queue.put_nowait("ended")
 
-        task = asyncio.create_task(self.slots.put_many(source()))
-        await queue.get()
+        schedule = asyncio.run_coroutine_threadsafe
+
+        def schedule_and_stall(*arguments):
+            future = schedule(*arguments)
+            futures.wait([future], 1)
+            return future
+
+        # The cancellation arrives before the thread that has asked for an object runs again.
+        with mock.patch("asyncio.run_coroutine_threadsafe", schedule_and_stall):
+            task = asyncio.create_task(self.slots.put_many(source()))
+            await queue.get()
         task.cancel()
         self.assertEqual(await asyncio.wait_for(queue.get(), 60), "ended")
 

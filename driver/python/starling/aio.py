@@ -237,9 +237,11 @@ class TypedTable(_BaseTable[T]):
         loop = asyncio.get_running_loop()
         source: Any = aiter(items) if isinstance(items, AsyncIterable) else iter(items)
         cancelled = threading.Event()
-        pending: list[Future[Any]] = []
+        # Only the loop's thread uses this list, so a cancellation cannot miss a read.
+        reading: list[asyncio.Task[Any] | None] = []
 
         async def next_item() -> Any:
+            reading[:] = [asyncio.current_task()]
             return _END if cancelled.is_set() else await anext(source, _END)
 
         def taken() -> Iterator[T]:
@@ -247,8 +249,7 @@ class TypedTable(_BaseTable[T]):
                 if isinstance(source, Iterator):
                     item = next(source, _END)
                 else:
-                    pending[:] = [asyncio.run_coroutine_threadsafe(next_item(), loop)]
-                    item = pending[0].result()
+                    item = asyncio.run_coroutine_threadsafe(next_item(), loop).result()
                 if item is _END:
                     return
                 yield item
@@ -257,8 +258,8 @@ class TypedTable(_BaseTable[T]):
             return await self._pool.track(_start(partial(self._table.put_many, taken())))
         finally:
             cancelled.set()
-            for future in pending:
-                future.cancel()
+            for task in filter(None, reading):
+                task.cancel()
 
 
 class Database(AbstractAsyncContextManager["Database"]):
