@@ -105,13 +105,20 @@ fn events_announce_when_a_node_joins_goes_down_or_comes_up() -> Result<()> {
     cluster.finish()
 }
 
-/// Makes the changes that the driver in the test below must observe.
+/// Makes the changes that the driver in the test below must observe. Each waits until the driver is
+/// ready: a node merges quick changes into one difference, and the driver reorders its refreshes.
 fn disturb(cluster: &mut Cluster) -> Result<()> {
     let mut client = cluster.nodes()[1].client()?;
-    client.run(&create_keyspace("app"))?;
-    client.run("CREATE TABLE app.gone (k int PRIMARY KEY)")?;
-    client.run("CREATE TABLE app.stays (k int PRIMARY KEY, v text)")?;
-    client.run("DROP TABLE app.gone")?;
+    let changes = [
+        &create_keyspace("app"),
+        "CREATE TABLE app.gone (k int PRIMARY KEY)",
+        "CREATE TABLE app.stays (k int PRIMARY KEY, v text)",
+        "DROP TABLE app.gone",
+    ];
+    for (step, change) in changes.into_iter().enumerate() {
+        settle("the driver to be ready", || client.run(&format!("USE ready{step}")))?;
+        client.run(change)?;
+    }
     cluster.take_down(2)?;
     cluster.bring_up(2)
 }
@@ -124,13 +131,9 @@ fn the_python_driver_learns_of_changes_without_asking() -> Result<()> {
     let arguments = [first.to_string(), victim.to_string()];
     let seen = std::thread::scope(|scope| {
         let listening = scope.spawn(|| driver.run("events.py", &arguments, Duration::from_mins(3)));
-        let disturbed = settle("the driver to listen", || {
-            let mut client = cluster.nodes()[1].client()?;
-            client.run("USE listening")
-        })
-        .and_then(|()| disturb(&mut cluster));
+        let disturbed = disturb(&mut cluster);
         let seen = listening.join().expect("the listener does not panic");
-        disturbed.and(seen)
+        seen.and_then(|seen| disturbed.map(|()| seen))
     })?;
     eprintln!("{seen}");
     cluster.finish()

@@ -2,9 +2,9 @@
 
 usage: events.py NODE VICTIM
 
-Connects to NODE, creates the keyspace `listening` to signal that it is ready, and waits until its
-metadata reflects changes made through other nodes: the keyspace `app` has the table `stays` but not
-the table `gone`, and VICTIM has gone down and come back. Prints the events in order of arrival.
+Connects to NODE, and waits until its metadata reflects changes made through other nodes: the
+keyspace `app` gains two tables and loses one, and VICTIM goes down and comes back. Before schema
+change N, it creates the keyspace `readyN` as a signal. Prints the events in order of arrival.
 """
 
 import json
@@ -33,15 +33,16 @@ def main(node, victim):
         connection = cluster.control_connection._connection
         kinds = ["SCHEMA_CHANGE", "STATUS_CHANGE", "TOPOLOGY_CHANGE"]
         connection.register_watchers({kind: note for kind in kinds}, register_timeout=30)
-        session.execute(
-            "CREATE KEYSPACE listening WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}",
-            timeout=30,
-        )
-        until("the tables", lambda: tables(cluster) == ["stays"] and saw(events, "SCHEMA_CHANGE", "DROPPED", "gone"))
+        replication = "{'class': 'SimpleStrategy', 'replication_factor': 3}"
+        for step, wanted in enumerate([[], ["gone"], ["gone", "stays"], ["stays"]]):
+            session.execute(f"CREATE KEYSPACE ready{step} WITH replication = {replication}", timeout=30)
+            until(f"the tables {wanted}", lambda wanted=wanted: tables(cluster) == wanted)
+        until("the drop", lambda: saw(events, "SCHEMA_CHANGE", "DROPPED", "gone"))
         until("the end of the victim", lambda: saw(events, "STATUS_CHANGE", "DOWN", victim))
         until("the return of the victim", lambda: saw(events, "STATUS_CHANGE", "UP", victim))
         until("its host to be up", lambda: all(host.is_up for host in cluster.metadata.all_hosts()))
     finally:
+        print(json.dumps(events), tables(cluster), file=sys.stderr)
         cluster.shutdown()
     print(json.dumps(events))
 
