@@ -17,6 +17,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use repair::version::{ColumnChange, Expiry, ListEnd};
 use schema::{Column, ColumnKind, Conflict, Table};
+use smallvec::{SmallVec, smallvec};
 use sql::{Assignment, Operator, Target};
 use types::CqlType;
 use types::collection::{elements, normalise};
@@ -94,12 +95,14 @@ pub(super) enum Edit {
     Increment(i128),
 }
 
+type Edits = SmallVec<[Edit; 1]>;
+
 /// The edits of one column in one execution.
 #[derive(Debug, Clone)]
 pub(super) struct ColumnEdits<'p> {
     pub(super) column: &'p Column,
     /// Never empty.
-    pub(super) edits: Vec<Edit>,
+    pub(super) edits: Edits,
 }
 
 impl ColumnAssignment {
@@ -128,7 +131,7 @@ impl ColumnAssignment {
         &self,
         values: &BoundValues<'_>,
     ) -> Result<Option<ColumnEdits<'_>>, PlanError> {
-        let mut edits = Vec::with_capacity(self.operations.len());
+        let mut edits = Edits::with_capacity(self.operations.len());
         for operation in &self.operations {
             edits.extend(operation.bind(values)?);
         }
@@ -446,7 +449,7 @@ impl ColumnEdits<'_> {
         Ok(match (edits.remove(0), &column.ty) {
             (Edit::Set(value), _) => ColumnChange::Set { value, expiry },
             (edit @ (Edit::Add(_) | Edit::Remove(_)), CqlType::Map(..)) => {
-                return parts(column, vec![edit], expiry);
+                return parts(column, smallvec![edit], expiry);
             }
             (Edit::Add(elements), kind) => ColumnChange::SetAdd { elements, of: of(kind), expiry },
             (Edit::Remove(elements), kind @ CqlType::List(_)) => {
@@ -463,7 +466,7 @@ impl ColumnEdits<'_> {
 }
 
 /// Combines edits of individual elements or fields into one change. Later edits win.
-fn parts(column: &Column, edits: Vec<Edit>, expiry: Expiry) -> Result<ColumnChange, PlanError> {
+fn parts(column: &Column, edits: Edits, expiry: Expiry) -> Result<ColumnChange, PlanError> {
     let refused = |source| PlanError::Value { name: column.name.clone(), source };
     let mut elements = BTreeMap::new();
     for edit in edits {

@@ -138,7 +138,7 @@ pub(super) fn together<'a>(
     let may_read = statements.clone().all(|(it, _)| it.may_read(request));
     let mut binder = is_conditional.then(ConditionalBinder::default);
     let request = &if is_conditional { ConditionalBinder::context(request) } else { *request };
-    let mut changes = ChangesOp::new(request.consistency, request).of_batch(request);
+    let mut changes = ChangesOp::new(request.consistency, request).of_batch(count, request);
     changes = changes.logged(kind == BatchKind::Logged);
     let mut earlier: Option<&Calls> = None;
     for (number, (statement, values)) in (0..).zip(statements) {

@@ -148,7 +148,8 @@ impl ChangesOp {
     }
 
     /// Marks the request as a BATCH, which enables the batch size limit and warnings.
-    pub(super) fn of_batch(self, request: &BindContext<'_>) -> Self {
+    pub(super) fn of_batch(mut self, statements: usize, request: &BindContext<'_>) -> Self {
+        self.items.reserve(statements);
         Self { is_batch: true, bytes_max: request.limits.batch_bytes_max, ..self }
     }
 

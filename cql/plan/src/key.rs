@@ -29,6 +29,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ring::Token;
 use schema::{Column, KeyRange, PartitionPrefix, RowKey, Table, TableEpoch};
+use smallvec::{SmallVec, smallvec};
 use types::CqlType;
 use types::tuple::fields;
 
@@ -145,7 +146,7 @@ pub(super) enum RowRange {
 const TABLE_EPOCH_BYTES: usize = 8;
 
 /// The serialized values of some columns.
-type Values<'a> = Vec<Cow<'a, [u8]>>;
+type Values<'a> = SmallVec<[Cow<'a, [u8]>; 1]>;
 
 impl KeyPlan {
     /// Plans the key of an INSERT from its column values.
@@ -262,7 +263,7 @@ impl KeyPlan {
     /// Returns [`PlanError::NeedsRow`] unless the statement addresses [one row](Self::is_row).
     pub(super) fn bind_row(&self, values: &BoundValues<'_>) -> Result<RowKey, PlanError> {
         self.require_row()?;
-        let mut key = Vec::new();
+        let mut key = Values::new();
         for choice in self.partition.iter().flatten() {
             key.extend(choice.bind_one(values)?);
         }
@@ -412,7 +413,7 @@ impl Choice {
             Allowed::In(each) => each.iter().map(|tuple| tuple.bind(self.width, values)).collect(),
             Allowed::List(list) => {
                 let each = list.bind_elements(values)?.into_iter();
-                Ok(each.map(|value| vec![Cow::Owned(value)]).collect())
+                Ok(each.map(|value| smallvec![Cow::Owned(value)]).collect())
             }
             Allowed::Tuples(list) => {
                 let each = list.bind_elements(values)?.into_iter();
@@ -470,15 +471,15 @@ fn choices(
 }
 
 /// Splits a bound tuple into column values, and rejects nulls.
-fn parts(
+fn parts<'a>(
     kind: &CqlType,
     tuple: &[u8],
     width: usize,
     name: &str,
-) -> Result<Values<'static>, PlanError> {
+) -> Result<Values<'a>, PlanError> {
     let refused = |source| PlanError::Value { name: name.to_owned(), source };
     let null = || PlanError::Null { name: name.to_owned() };
-    let mut values = Vec::with_capacity(width);
+    let mut values = Values::with_capacity(width);
     for field in fields(kind, tuple) {
         let (_, value) = field.map_err(refused)?;
         values.push(Cow::Owned(value.ok_or_else(null)?.to_vec()));

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use repair::cells::WriteStamp;
 use repair::version::{CausalContext, Change, Write};
 use schema::{Conflict, RowKey, Table};
+use smallvec::{SmallVec, smallvec};
 use sql::Selection;
 
 use self::guard::ValueGuard;
@@ -180,11 +181,11 @@ impl WriteTarget {
         values: &BoundValues<'_>,
         request: &BindContext<'_>,
         changes: &mut ChangesOp,
-    ) -> Result<Vec<RowKey>, PlanError> {
+    ) -> Result<SmallVec<[RowKey; 1]>, PlanError> {
         let rows = if self.key.is_row() {
-            vec![self.key.bind_row(values)?]
+            smallvec![self.key.bind_row(values)?]
         } else {
-            self.key.bind_rows(values, request.limits.in_max)?
+            SmallVec::from_vec(self.key.bind_rows(values, request.limits.in_max)?)
         };
         request.limits.guardrails.check_keys(&rows, &self.table, changes.warnings())?;
         Ok(rows)

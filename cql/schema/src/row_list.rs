@@ -39,6 +39,11 @@ impl RowList {
         self.bytes.extend_from_slice(row);
     }
 
+    /// Returns the key of the entry that begins at this offset, if there is one.
+    pub fn key_at(&self, offset: usize) -> Option<&[u8]> {
+        Self::keys(self.bytes.get(offset..)?).next()
+    }
+
     /// The length of the body so far, in bytes.
     pub fn len(&self) -> usize {
         self.bytes.len()

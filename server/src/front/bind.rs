@@ -105,7 +105,8 @@ impl Front {
                 let statements = self.plan_batch(batch, &snapshot, context, texts, &mut shapes);
                 *shape = Some(Arc::new(shapes.finish(syntax_of(batch.kind))));
                 let statements = statements?;
-                planned.extend(statements.iter().map(|(prepared, _)| Arc::clone(prepared)));
+                let runs = statements.chunk_by(|one, next| Arc::ptr_eq(&one.0, &next.0));
+                planned.extend(runs.map(|run| Arc::clone(&run[0].0)));
                 let params = batch_params(batch);
                 let bind_context = self.bind_context(&params, context.driver, &snapshot, rights);
                 let bind_context = BindContext { client, spares_unread, ..bind_context };
@@ -163,7 +164,15 @@ impl Front {
                 known.under(snapshot)
             }
         };
-        batch.statements.iter().map(|it| Ok((plan(&it.statement)?, it.values.clone()))).collect()
+        let mut planned = Vec::with_capacity(count);
+        // Most batches repeat one prepared statement, which is looked up once.
+        for run in
+            batch.statements.chunk_by(|one, next| is_same_id(&one.statement, &next.statement))
+        {
+            let prepared = plan(&run[0].statement)?;
+            planned.extend(run.iter().map(|it| (Arc::clone(&prepared), it.values.clone())));
+        }
+        Ok(planned)
     }
 
     /// The time, randomness, metadata and rights with which one attempt is bound.
@@ -248,6 +257,10 @@ pub(super) fn plan_text(
     let shape = Shape::of(syntax, keyspace);
     let shape = if text.len() > SYNTAX_TEXT_BYTES_MAX { shape.printed() } else { shape };
     (Arc::new(shape), prepared.map_err(ErrorReply::from))
+}
+
+fn is_same_id(one: &wire::Statement, other: &wire::Statement) -> bool {
+    matches!(one, wire::Statement::Prepared(_)) && one == other
 }
 
 fn syntax_of(kind: BatchKind) -> sql::BatchKind {

@@ -37,7 +37,7 @@ pub(super) enum StatementRequest {
 pub(super) struct InFlightRequest {
     pub(super) statement: StatementRequest,
     pub(super) context: RequestContext,
-    /// The statements as the current attempt has planned them.
+    /// The statements as the current attempt has planned them, without consecutive repeats.
     pub(super) prepared: SmallVec<[Arc<Prepared>; 1]>,
     /// The cached statement of an EXECUTE. The cache may evict it before it is logged.
     pub(super) known: Option<Arc<KnownStatement>>,

@@ -81,8 +81,7 @@ pub trait Mutation: Send + 'static {
     /// The result that the submitter receives once the change is durable.
     type Answer: Send + 'static;
 
-    /// The approximate size of the change in the queue and the WAL, in bytes. Must not vary between
-    /// calls.
+    /// The approximate size of the change in the queue and the WAL, in bytes.
     fn size(&self) -> usize;
 
     /// Whether it may run when only the disk's reserve is left, as deletes and register writes do.

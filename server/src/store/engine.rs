@@ -194,8 +194,8 @@ impl ReadCounters {
         self.reads.fetch_add(u64::from(family == Family::Rows), Ordering::Relaxed);
     }
 
-    pub(super) fn count_row(&self, family: Family) {
-        self.rows_read.fetch_add(u64::from(family == Family::Rows), Ordering::Relaxed);
+    pub(super) fn count_rows(&self, family: Family, rows: u64) {
+        self.rows_read.fetch_add(if family == Family::Rows { rows } else { 0 }, Ordering::Relaxed);
     }
 
     pub(super) fn add_to(&self, stats: &mut EngineStats) {

@@ -484,7 +484,7 @@ impl State {
             None => rows.range(start..),
         };
         let mut show = |(key, value): (&Bytes, &Bytes)| {
-            self.reads.count_row(family);
+            self.reads.count_rows(family, 1);
             visit(key, value).is_break()
         };
         // It does not matter here whether the visitor stopped early.

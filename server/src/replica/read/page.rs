@@ -52,7 +52,8 @@ pub(super) struct PageBuilder {
     pub(super) has_more: bool,
     rows: RowList,
     len: usize,
-    last_key: Vec<u8>,
+    /// Where the last entry begins in `rows`.
+    last_at: usize,
 }
 
 impl EncodedPage {
@@ -147,9 +148,9 @@ impl PageBuilder {
         if self.len == 0 {
             self.rows = RowList::with_capacity(BUFFER_BYTES);
         }
+        self.last_at = self.rows.len();
         self.rows.push(key, row);
         self.len += 1;
-        key.clone_into(&mut self.last_key);
     }
 
     /// Adds range tombstones to those of the last CQL partition, or of a later one.
@@ -172,7 +173,7 @@ impl PageBuilder {
 
     /// The key of the last row, if the page has rows and more may follow.
     pub(super) fn cut_after(&self) -> Option<Bytes> {
-        (self.has_more && self.len > 0).then(|| Bytes::copy_from_slice(&self.last_key))
+        self.rows.key_at(self.last_at).filter(|_| self.has_more).map(Bytes::copy_from_slice)
     }
 
     pub(in crate::replica) fn finish(self) -> EncodedPage {

@@ -85,37 +85,30 @@ impl<R: ActorRule + Send + 'static> Mutation for Apply<R> {
         let hinted = rows.iter().filter(|_| !missed.is_empty());
         let keys: Vec<Bytes> = hinted.map(|row| row.key().clone()).collect();
         let mut merged: BTreeMap<RowKey, NewRow> = BTreeMap::new();
-        let mut operands = Vec::new();
         let mut logged = Vec::new();
         // One seek may show that no row exists, which saves a read of each.
         let are_new = txn.are_absent(keys_to_read(&rows));
-        for incoming in rows {
-            match incoming {
-                IncomingRow::Cells { key, operand, garbage } => {
-                    operands.push((key, operand, garbage));
+        for incoming in &rows {
+            let IncomingRow::Siblings { key, row } = incoming else { continue };
+            // A message may have a key twice, and the first result is not in the batch yet.
+            let local = match merged.get(key) {
+                Some(row) => Local { row: Some(row.encoded.clone()), is_damaged: false },
+                None if are_new => Local { row: None, is_damaged: false },
+                None => local_row(txn, key, &counters)?,
+            };
+            let mut changed = merge(txn, key, &local, row, &rule, &counters)?;
+            if changed.is_none() && !merged.contains_key(key) {
+                // The row cache may hold a row that is no longer on disk.
+                let stored = stored_row(txn, key, &counters)?;
+                if stored.row != local.row {
+                    changed = merge(txn, key, &stored, row, &rule, &counters)?;
                 }
-                IncomingRow::Siblings { key, row } => {
-                    // A message may have a key twice, and the first result is not in the batch yet.
-                    let local = match merged.get(&key) {
-                        Some(row) => Local { row: Some(row.encoded.clone()), is_damaged: false },
-                        None if are_new => Local { row: None, is_damaged: false },
-                        None => local_row(txn, &key, &counters)?,
-                    };
-                    let mut changed = merge(txn, &key, &local, &row, &rule, &counters)?;
-                    if changed.is_none() && !merged.contains_key(&key) {
-                        // The row cache may hold a row that is no longer on disk.
-                        let stored = stored_row(txn, &key, &counters)?;
-                        if stored.row != local.row {
-                            changed = merge(txn, &key, &stored, &row, &rule, &counters)?;
-                        }
-                    }
-                    if txn.log_of(key.as_ref()).is_some() {
-                        logged.push((key.clone(), row.as_bytes().clone(), changed.is_some()));
-                    }
-                    if let Some(row) = changed {
-                        merged.insert(key, row);
-                    }
-                }
+            }
+            if txn.log_of(key.as_ref()).is_some() {
+                logged.push((key.clone(), row.as_bytes().clone(), changed.is_some()));
+            }
+            if let Some(row) = changed {
+                merged.insert(key.clone(), row);
             }
         }
         // Nothing can fail after this point, so the mutation is atomic.
@@ -125,7 +118,8 @@ impl<R: ActorRule + Send + 'static> Mutation for Apply<R> {
         for (key, encoded, is_changed) in logged {
             log_row(txn, cause, (key.as_ref(), &encoded), is_changed);
         }
-        for (key, operand, garbage) in operands {
+        for incoming in rows {
+            let IncomingRow::Cells { key, operand, garbage } = incoming else { continue };
             log_row(txn, cause, (&key, &operand), true);
             txn.note_garbage(&key, operand.len(), garbage);
             txn.merge(Family::Rows, key, operand);

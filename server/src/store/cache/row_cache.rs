@@ -16,11 +16,13 @@
 //! previous value. Anti-entropy and repair bypass the cache with [`Engine::get_stored`]. The cache
 //! is limited to its configured size, and never holds rows larger than [`ROW_BYTES_MAX`].
 
-use std::hash::{BuildHasher, RandomState};
+use std::hash::{BuildHasher, Hasher, RandomState};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
+use foldhash::SharedSeed;
+use foldhash::fast::FoldHasher;
 use hashbrown::HashTable;
 use parking_lot::{Mutex, MutexGuard};
 use schema::{KeyRange, Order};
@@ -57,7 +59,8 @@ pub struct RowCache {
     engine: Arc<dyn Engine>,
     shards: [Mutex<Shard>; SHARDS],
     shard_bytes_max: usize,
-    hashes: RandomState,
+    hash_seed: u64,
+    shared_seed: SharedSeed,
     hits: AtomicU64,
     range_index: RangeIndex,
     write_tracker: WriteTracker,
@@ -86,9 +89,11 @@ struct Shard {
 
 struct Entry {
     hash: u64,
-    key: Box<[u8]>,
-    /// `None` if the row does not exist.
-    value: Option<Bytes>,
+    /// The key and then the value, so that a hit finds both in adjacent memory.
+    data: Bytes,
+    key_len: usize,
+    /// Whether the row exists.
+    has_value: bool,
     /// Whether it was read since it was last written.
     is_read: bool,
     /// The generation in which it was last used.
@@ -98,16 +103,23 @@ struct Entry {
 }
 
 impl Entry {
+    fn is_of(&self, hash: u64, key: &[u8]) -> bool {
+        self.hash == hash && self.data[..self.key_len] == *key
+    }
+
+    fn value(&self) -> Option<Bytes> {
+        self.has_value.then(|| self.data.slice(self.key_len..))
+    }
+
     fn bytes(&self) -> usize {
-        self.key.len() + self.value.as_ref().map_or(0, Bytes::len) + ENTRY_BYTES
+        self.data.len() + ENTRY_BYTES
     }
 }
 
 impl Shard {
     fn find(&mut self, hash: u64, key: &[u8]) -> Option<&mut Entry> {
-        let is_it = |entry: &Entry| entry.hash == hash && *entry.key == *key;
         let outlived = self.removals();
-        let found = self.rows.find_entry(hash, is_it).ok()?;
+        let found = self.rows.find_entry(hash, |entry| entry.is_of(hash, key)).ok()?;
         if self.removed[found.get().outlived.into()..].iter().any(|range| range.contains(key)) {
             found.remove();
             return None;
@@ -140,7 +152,7 @@ impl Shard {
 
     /// Caches a row, unless it would take more than half of the shard.
     fn insert(&mut self, entry: Entry, bytes_max: usize) {
-        self.remove(entry.hash, &entry.key);
+        self.remove(entry.hash, &entry.data[..entry.key_len]);
         if entry.bytes() > bytes_max / 2 {
             return;
         }
@@ -160,8 +172,7 @@ impl Shard {
     }
 
     fn remove(&mut self, hash: u64, key: &[u8]) {
-        let is_it = |entry: &Entry| entry.hash == hash && *entry.key == *key;
-        if let Ok(entry) = self.rows.find_entry(hash, is_it) {
+        if let Ok(entry) = self.rows.find_entry(hash, |entry| entry.is_of(hash, key)) {
             entry.remove();
         }
     }
@@ -171,11 +182,14 @@ impl RowCache {
     /// Wraps `engine` in a cache of at most `bytes_max` bytes, and a [`RangeIndex`] with the same
     /// limit.
     pub fn before(engine: Arc<dyn Engine>, bytes_max: usize, faults: Faults) -> Self {
+        // The simulation can replay the standard library's seeds, but not those of foldhash.
+        let seeds = RandomState::new();
         Self {
             engine,
             shards: std::array::from_fn(|_| Mutex::default()),
             shard_bytes_max: bytes_max / SHARDS,
-            hashes: RandomState::new(),
+            hash_seed: seeds.hash_one(0),
+            shared_seed: SharedSeed::from_u64(seeds.hash_one(1)),
             hits: AtomicU64::new(0),
             range_index: RangeIndex::new(bytes_max, faults),
             write_tracker: WriteTracker::new((bytes_max / BYTES_PER_SLOT).min(SLOTS_MAX), faults),
@@ -221,12 +235,13 @@ impl RowCache {
         if !std::mem::take(&mut entry.is_read) {
             return None;
         }
-        let is_short = entry.value.as_ref().is_none_or(|value| value.len() <= JOINED_BYTES_MAX);
-        is_short.then(|| entry.value.clone())
+        (entry.data.len() - entry.key_len <= JOINED_BYTES_MAX).then(|| entry.value())
     }
 
     fn hash(&self, key: &[u8]) -> u64 {
-        self.hashes.hash_one(key)
+        let mut hasher = FoldHasher::with_seed(self.hash_seed, &self.shared_seed);
+        hasher.write(key);
+        hasher.finish()
     }
 
     fn shard(&self, hash: u64) -> MutexGuard<'_, Shard> {
@@ -286,17 +301,16 @@ impl RowCache {
             }
             let Some(entry) = shard.find(hash, key) else { continue };
             let value = match change {
-                StoreOp::Put(value) if value.len() <= ROW_BYTES_MAX => {
-                    // Copy the value, because it may be a slice of a larger buffer.
-                    Some(Some(Bytes::copy_from_slice(value)))
-                }
+                StoreOp::Put(value) if value.len() <= ROW_BYTES_MAX => Some(Some(value)),
                 StoreOp::Delete => Some(None),
                 StoreOp::Put(_) | StoreOp::Merge(_) => None,
             };
             match value.filter(|_| is_committed) {
                 Some(value) => {
                     let before = entry.bytes();
-                    (entry.value, entry.is_read) = (value, false);
+                    entry.data = entry_data(key, value);
+                    entry.has_value = value.is_some();
+                    entry.is_read = false;
                     let grown = entry.bytes().saturating_sub(before);
                     shard.count_used(grown, self.shard_bytes_max);
                 }
@@ -318,7 +332,7 @@ impl Engine for RowCache {
             if !is_marked && let Some(entry) = shard.find(hash, key) {
                 entry.is_read = true;
                 self.hits.fetch_add(1, Ordering::Relaxed);
-                return Ok(entry.value.clone());
+                return Ok(entry.value());
             }
             (!is_marked && shard.removing == 0).then_some(shard.changes)
         };
@@ -327,9 +341,15 @@ impl Engine for RowCache {
         if is_short && changes.is_some() {
             let mut shard = self.shard(hash);
             if changes == Some(shard.changes) {
-                let (key, value, round) = (key.into(), found.clone(), shard.round);
-                let outlived = shard.removals();
-                let entry = Entry { hash, key, value, is_read: true, round, outlived };
+                let entry = Entry {
+                    hash,
+                    data: entry_data(key, found.as_ref()),
+                    key_len: key.len(),
+                    has_value: found.is_some(),
+                    is_read: true,
+                    round: shard.round,
+                    outlived: shard.removals(),
+                };
                 shard.insert(entry, self.shard_bytes_max);
             }
         }
@@ -410,6 +430,10 @@ impl Engine for RowCache {
     fn maintenance(&self) -> &dyn Maintenance {
         self.engine.maintenance()
     }
+}
+
+fn entry_data(key: &[u8], value: Option<&Bytes>) -> Bytes {
+    [key, value.map_or(&[], Bytes::as_ref)].concat().into()
 }
 
 #[cfg(test)]

@@ -74,13 +74,14 @@ pub(super) trait ErasedJob: Send {
 /// Holds the mutation until it runs, and then its result until that is reported.
 struct TypedJob<M: Mutation, T: Listener<M::Answer>> {
     mutation: Option<M>,
+    size: usize,
     answer: Option<M::Answer>,
     listener: Option<T>,
 }
 
 impl<M: Mutation, T: Listener<M::Answer>> ErasedJob for TypedJob<M, T> {
     fn size(&self) -> usize {
-        self.mutation.as_ref().map_or(0, Mutation::size)
+        self.size
     }
 
     fn may_use_reserve(&self) -> bool {
@@ -147,9 +148,10 @@ impl Job {
 
     /// Creates a job that reports to `listener`.
     pub fn with_callback<M: Mutation>(mutation: M, listener: impl Listener<M::Answer>) -> Self {
+        let size = mutation.size();
         let mutation = Some(mutation);
         let listener = Some(PanicGuard(listener));
-        Self(Box::new(TypedJob { mutation, answer: None, listener }))
+        Self(Box::new(TypedJob { mutation, size, answer: None, listener }))
     }
 
     pub(super) fn refuse(mut self, error: CommitError) {

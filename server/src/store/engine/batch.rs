@@ -63,14 +63,15 @@ impl Batch {
 
     /// Merges `operand` into the value of `key`.
     pub fn merge(&mut self, family: Family, key: impl Into<Bytes>, operand: impl Into<Bytes>) {
-        let (key, operand) = (key.into(), operand.into());
-        if self.removed.is_empty()
-            && let Entry::Vacant(entry) = self.families[family.index()].entry(key.clone())
-        {
-            self.bytes += key.len() + operand.len();
-            entry.insert(StoreOp::Merge(operand));
-            return;
-        }
+        let operand = operand.into();
+        let key = match self.families[family.index()].entry(key.into()) {
+            Entry::Vacant(entry) if self.removed.is_empty() => {
+                self.bytes += entry.key().len() + operand.len();
+                entry.insert(StoreOp::Merge(operand));
+                return;
+            }
+            entry => entry.key().clone(),
+        };
         let change = match self.get(family, &key) {
             None => StoreOp::Merge(operand),
             Some(StoreOp::Merge(first)) => StoreOp::Merge(self.fold(&[&first.clone(), &operand])),

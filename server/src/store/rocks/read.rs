@@ -99,16 +99,18 @@ impl<'a> RocksSnapshot<'a> {
             (Order::Reverse, None) => rows.seek_to_last(),
             (Order::Reverse, Some(it)) => partition_filter::seek_to_last(&mut rows, range, it),
         }
+        let mut count = 0;
         while let Some((key, value)) = rows.item() {
-            self.engine.reads.count_row(family);
+            count += 1;
             if visit(key, value).is_break() {
-                return Ok(());
+                break;
             }
             match order {
                 Order::Forward => rows.next(),
                 Order::Reverse => rows.prev(),
             }
         }
+        self.engine.reads.count_rows(family, count);
         // Only the status shows whether the iterator reached the end or an unreadable row.
         rows.status().map_err(|error| self.engine.noted(read_error(error)))
     }

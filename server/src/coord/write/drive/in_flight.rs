@@ -380,7 +380,8 @@ impl OnReply for WriteInFlight {
 
 /// Encodes keys and values as the body of a request.
 pub(in crate::coord) fn row_list(rows: &[(Bytes, Bytes)]) -> Bytes {
-    let mut list = RowList::default();
+    let bytes = rows.iter().map(|(key, row)| RowList::entry_len(key, row)).sum();
+    let mut list = RowList::with_capacity(bytes);
     for (key, row) in rows {
         list.push(key, row);
     }

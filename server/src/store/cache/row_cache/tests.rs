@@ -131,7 +131,7 @@ fn rows_that_grow_in_the_cache_are_counted_at_their_new_size() {
         }
     }
     let values = |shard: &Mutex<Shard>| {
-        shard.lock().rows.iter().flat_map(|entry| &entry.value).map(Bytes::len).sum()
+        shard.lock().rows.iter().filter_map(Entry::value).map(|value| value.len()).sum()
     };
     let longest: usize = cache.shards.iter().map(values).max().unwrap();
     assert!(longest <= 4_096 + 1_000, "{longest}");
