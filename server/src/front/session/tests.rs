@@ -1,5 +1,7 @@
 //! Tests of one client connection, over an in-memory pipe.
 
+mod allocations;
+
 use std::net::{IpAddr, SocketAddr};
 
 use arc_swap::ArcSwap;
@@ -25,6 +27,7 @@ use crate::front::events::tests::drop_keyspace;
 use crate::front::{Coverage, FrontParts, NodeViews, ViewFailure};
 use crate::network::SocketInput;
 use crate::register::Proposals;
+use crate::replica::Replica;
 use crate::reports::Reports;
 use crate::serial::{Serial, SerialLimits};
 use crate::store::commit::QueueLimits;
@@ -82,8 +85,7 @@ impl NodeViews for NoViews {
 }
 
 /// The CQL server of a node that has no metadata yet.
-fn front() -> Arc<Front> {
-    let (replica, _) = replica_of(open_store(&MemoryDisk::new(), 1), QueueLimits::default());
+fn front_of(replica: Replica) -> Arc<Front> {
     let me = HostId(Uuid::from_u128(1));
     let (cluster, config) = (Arc::new(Cluster::new(me)), Config::default());
     let clock: Arc<dyn Clock> = Arc::new(SystemClock);
@@ -147,10 +149,14 @@ struct Connected {
 }
 
 impl Connected {
-    #[expect(clippy::disallowed_methods, reason = "the session under test")]
     fn over_a_pipe_of(bytes: usize) -> Self {
-        let front = front();
-        let (near, far) = duplex(bytes);
+        let (replica, _) = replica_of(open_store(&MemoryDisk::new(), 1), QueueLimits::default());
+        Self::to(front_of(replica), bytes)
+    }
+
+    #[expect(clippy::disallowed_methods, reason = "the session under test")]
+    fn to(front: Arc<Front>, pipe_bytes: usize) -> Self {
+        let (near, far) = duplex(pipe_bytes);
         let (reader, writer) = split(far);
         let arrival = Arrival::from(ADDRESS);
         let input = arrival.input.clone();
@@ -191,11 +197,17 @@ impl Connected {
 
     /// Returns the stream and opcode of the next reply.
     async fn answer(&mut self) -> (u8, u8) {
+        self.reply().await.0
+    }
+
+    /// Like [`Self::answer`], but also returns the body.
+    async fn reply(&mut self) -> ((u8, u8), Vec<u8>) {
         let mut head = [0; 9];
         self.reader.read_exact(&mut head).await.unwrap();
         let len = u32::from_be_bytes([head[5], head[6], head[7], head[8]]) as usize;
-        self.reader.read_exact(&mut vec![0; len]).await.unwrap();
-        (head[3], head[4])
+        let mut body = vec![0; len];
+        self.reader.read_exact(&mut body).await.unwrap();
+        ((head[3], head[4]), body)
     }
 
     /// Asserts that the session has closed the connection and ended.
