@@ -4,11 +4,11 @@
 //! They also get the same rate. Otherwise one would form larger batches, and its memtables would
 //! hold more versions of each row than the other's.
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use harness::Cluster;
 use harness::cluster::Builder;
 
-use super::{WORKLOADS, bench, bench_each, builder, host, median, uncached};
+use super::{Cost, WORKLOADS, bench, bench_each, builder, host, median, uncached};
 
 const ROUNDS: usize = 5;
 const SECONDS: [&str; 2] = ["--seconds", "5"];
@@ -16,22 +16,31 @@ const SECONDS: [&str; 2] = ["--seconds", "5"];
 /// Each cluster gets this share of the rate that one cluster reaches alone.
 const RATE_SHARE: f64 = 0.33;
 
+/// A workload fails if it takes more than this share of the baseline's CPU time.
+const RATIO_MAX: f64 = 1.05;
+
 /// Prints this build's cost as a share of the baseline's, which must have merge tables and
-/// conditional statements.
+/// conditional statements. Fails with the names of the workloads that have become slower.
 pub(super) fn compare(starling: &str, baseline: &str) -> Result<()> {
     let programs = [starling, baseline];
-    compare_on(programs, builder, WORKLOADS, &SECONDS)?;
+    let mut slower = compare_on(programs, builder, WORKLOADS, &SECONDS)?;
     println!("\nOn a data set larger than the cache:\n");
     let workloads = uncached::WORKLOADS.map(|(workload, _)| workload);
-    compare_on(programs, uncached::small_caches, &workloads, &[SECONDS, uncached::ROWS].concat())
+    let options = [SECONDS, uncached::ROWS].concat();
+    let uncached = compare_on(programs, uncached::small_caches, &workloads, &options)?;
+    slower.extend(uncached.iter().map(|workload| format!("uncached {workload}")));
+    let names = slower.join(", ");
+    ensure!(slower.is_empty(), "over {RATIO_MAX} times the baseline's CPU time: {names}");
+    Ok(())
 }
 
+/// Returns the workloads that exceed [`RATIO_MAX`].
 fn compare_on(
     [starling, baseline]: [&str; 2],
     builder: fn(&str) -> Builder,
     workloads: &[&str],
     options: &[&str],
-) -> Result<()> {
+) -> Result<Vec<String>> {
     let alone = builder(starling).start()?;
     let mut rates = Vec::new();
     for workload in workloads {
@@ -44,21 +53,42 @@ fn compare_on(
     let [own_host, other_host] = clusters.each_ref().map(host);
     println!("| workload | a second | CPU, relative to the baseline | rounds |");
     println!("| --- | --- | --- | --- |");
+    let mut slower = Vec::new();
     for (workload, rate) in workloads.iter().zip(rates) {
         let options = [options, &["--rate", &rate]].concat();
         // One command runs all rounds, because each command fills the tables again.
         let run = |host: &str| bench_each(starling, host, &[*workload; ROUNDS], &options);
-        let rounds: Vec<_> = std::thread::scope(|scope| {
-            let other = scope.spawn(|| run(&other_host));
-            let own = run(&own_host)?;
-            let other = other.join().expect("a benchmark does not panic")?;
-            anyhow::Ok(own.into_iter().zip(other).collect())
-        })?;
+        let measure = || {
+            std::thread::scope(|scope| {
+                let other = scope.spawn(|| run(&other_host));
+                let own = run(&own_host)?;
+                let other = other.join().expect("a benchmark does not panic")?;
+                anyhow::Ok(own.into_iter().zip(other))
+            })
+        };
+        let mut rounds: Vec<_> = measure()?.collect();
+        if !is_within_limit(&rounds) {
+            // More rounds tell noise from a loss.
+            rounds.extend(measure()?);
+        }
+        slower.extend((!is_within_limit(&rounds)).then(|| (*workload).to_owned()));
         let ratios: Vec<_> = rounds.iter().map(|(own, other)| own.cpu_us / other.cpu_us).collect();
-        let ratio = median(ratios.clone()).unwrap_or(f64::NAN);
+        let ratio = total_ratio(&rounds);
         let reached = rounds.iter().map(|(own, other)| own.per_second.min(other.per_second));
         let reached = median(reached.collect()).unwrap_or(f64::NAN);
         println!("| {workload} | {reached:.0} of {rate} | {ratio:.2} | {ratios:.2?} |");
     }
-    clusters.into_iter().try_for_each(Cluster::finish)
+    clusters.into_iter().try_for_each(Cluster::finish)?;
+    Ok(slower)
+}
+
+/// The clusters flush and compact in different rounds, so only the totals are comparable.
+fn total_ratio(rounds: &[(Cost, Cost)]) -> f64 {
+    let own_us: f64 = rounds.iter().map(|(own, _)| own.cpu_us).sum();
+    let other_us: f64 = rounds.iter().map(|(_, other)| other.cpu_us).sum();
+    own_us / other_us
+}
+
+fn is_within_limit(rounds: &[(Cost, Cost)]) -> bool {
+    total_ratio(rounds) <= RATIO_MAX
 }
