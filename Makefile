@@ -138,10 +138,15 @@ deny: ## checks the licenses and advisories of the dependencies
 build: build-deps ## builds the optimized program, which the playground and the tests then use
 	cargo build $(QUICK) $(PROGRAM)
 
-# PGO=1 adds profile-guided optimization.
+# PGO=1 builds it as releases do, with link-time and profile-guided optimization.
 shipped: shipped-memory build-deps ## builds the program for packages and images
-	$(if $(PGO),package/optimize $(TARGET),cargo build) $(WITHOUT_FAULTS)
-	install -D $(TARGET)/release/starling $(SHIPPED)
+ifdef PGO
+	$(if $(LLVM_PROFDATA),,$(call apt,llvm-$(LLVM)))
+	LLVM_PROFDATA=$(or $(LLVM_PROFDATA),llvm-profdata-$(LLVM)) package/optimize $(TARGET)
+else
+	cargo build $(WITHOUT_FAULTS)
+endif
+	install -D $(TARGET)/$(if $(PGO),optimized,release)/starling $(SHIPPED)
 	package/check-shipped $(SHIPPED)
 
 .PHONY: shipped-memory

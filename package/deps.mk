@@ -4,6 +4,8 @@
 
 RUST_MIN := $(shell sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
 NEXTEST := 0.9.143
+# `llvm-profdata` must have the version of LLVM that `rustc -vV` prints.
+LLVM := 22
 
 # $(call apt,PACKAGES) installs the packages that are missing. Without apt, it looks for what each
 # provides, and names the missing ones. That is the command of the same name, unless listed here.
@@ -14,6 +16,7 @@ installed = dpkg-query -W -f='$${db:Status-Status}' $(1) | grep -x installed
 endif
 provided.ca-certificates := test -d /etc/ssl/certs
 provided.iproute2 := command -v ip
+provided.llvm-$(LLVM) := command -v llvm-profdata-$(LLVM)
 provided.python3-venv := python3 -c 'import ensurepip'
 provided.libclang-dev := test -n "$$(ls -d \
     {"$${LIBCLANG_PATH:-}",/usr/{,local/}lib*{,/llvm*/{,*/}lib*}}/libclang{,-[0-9]*}.so*)"

@@ -1,7 +1,7 @@
 # The three levels of tests: `test`, `ci` and `release-check`. The Makefile includes this file.
 
 .PHONY: test test-long test-build ci release-check $(addprefix long-,processes simulation lint) \
-    $(addprefix release-,dev browser timing shipped)
+    $(addprefix release-,dev browser timing shipped speed)
 
 # Returns a nextest filter for the tests whose names begin with one of these words.
 space := $(subst ,, )
@@ -76,6 +76,9 @@ ON_QUICK := binary(=long) and $(call named,$(BROWSER) python_install:: upgrade::
     and not $(call named,$(ROLLING_UPGRADE))
 LONG := not (($(SHORT)) or ($(ON_SHIPPED)) or ($(TIMING)) or ($(ON_QUICK)) or test(/^life::every/))
 
+# The release check compares the CPU time of requests with this release.
+LAST_RELEASE := $(RELEASES)/starling-24b2b501.zst
+
 # Host ids and the other random choices of tests are the same in each run.
 test test-long cluster: export TEST_SEED ?= 20261
 
@@ -123,7 +126,7 @@ release-check: deps ## runs CI without retries and with a fresh seed, and all ot
 	@export RETRIES=0 TEST_SEED=$${TEST_SEED:-$$RANDOM$$RANDOM} MAY_LACK=$${MAY_LACK-ipv6}; \
 	    RUNNABLE=$$(tests/runnable all); export RUNNABLE; \
 	    tests/stage "release check with TEST_SEED=$$TEST_SEED" $(SUBMAKE) --keep-going \
-	        ci release-dev release-browser release-timing release-shipped
+	        ci release-dev release-browser release-timing release-shipped release-speed
 
 # README's two commands, as in a new clone. The playground gets its own directory and addresses.
 release-dev:
@@ -141,7 +144,17 @@ release-timing:
 	    -E "$$RUNNABLE"' and $(TIMING)'
 
 release-shipped:
-	@tests/stage 'shipped build' $(SUBMAKE) shipped
+	@rm -f $(SHIPPED)
+	@tests/stage 'shipped build' $(SUBMAKE) shipped PGO=1
 	@TESTED_PROGRAM=$(abspath $(SHIPPED)) LIFE_S=$(or $(LIFE_S),1800) \
 	    tests/stage 'containers, packages and life' $(NEXTEST_RUN) $(QUICK) --test long \
 	        --profile prove -E "$$RUNNABLE"' and (($(ON_SHIPPED)) or test(/^life::every/))'
+
+# This measures the program that `release-shipped` has built.
+release-speed:
+ifeq ($(wildcard $(LAST_RELEASE)),)
+	@tests/skip releases 'the comparison of CPU time' 'RELEASES names no directory with the last release'
+else
+	@zstd -dqf $(LAST_RELEASE) -o $(TARGET)/baseline && chmod +x $(TARGET)/baseline
+	@BASELINE=$(abspath $(TARGET)/baseline) tests/stage 'CPU time' $(SUBMAKE) --old-file=shipped bench
+endif

@@ -26,7 +26,7 @@ jobs:
       - uses: ./.github/actions/prepare
       - name: Check that the tag names the version
         run: grep -xF "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
-      - run: make package image
+      - run: make package image PGO=1
       - name: Check that the program needs only glibc 2.34
         run: |
           needed=$(objdump -T target/shipped/starling | grep -o 'GLIBC_[0-9.]*' | sort -V | tail -1)
