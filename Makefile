@@ -1,5 +1,5 @@
 # CI and people call the same targets. `make help` lists them.
-# CONTRIBUTING.md describes the three builds and the three levels of tests.
+# CONTRIBUTING.md describes the builds and the three levels of tests.
 
 ifneq ($(shell uname -s),Linux)
 $(error The server builds only on Linux. On macOS and Windows, run `docker compose up --detach` \

@@ -153,7 +153,7 @@ release-shipped:
 # This measures the program that `release-shipped` has built.
 release-speed:
 ifeq ($(wildcard $(LAST_RELEASE)),)
-	@tests/skip releases 'the comparison of CPU time' 'RELEASES names no directory with the last release'
+	@tests/skip releases 'the comparison of CPU time' 'RELEASES has no $(notdir $(LAST_RELEASE))'
 else
 	@zstd -dqf $(LAST_RELEASE) -o $(TARGET)/baseline && chmod +x $(TARGET)/baseline
 	@BASELINE=$(abspath $(TARGET)/baseline) tests/stage 'CPU time' $(SUBMAKE) --old-file=shipped bench
