@@ -45,7 +45,7 @@ MAIN_PATHS := \
 
 # CI runs this one of the upgrade tests.
 ROLLING_UPGRADE := \
-    upgrade::rolling::an_unfinished_upgrade
+    upgrade::rolling::an_older_cluster_is_refused
 
 # The model checks and the costliest unit tests are left to CI.
 MODELS := \

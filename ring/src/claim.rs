@@ -1,8 +1,7 @@
 //! The claim algorithm, which assigns an owner to each ring partition.
 //!
 //! [`claim_replicas`] balances replicas, and has its own module. This module balances ring
-//! partitions, which is the same in one rack. Its rack constraint serves clusters that still have a
-//! member of release 0.1.5 or earlier.
+//! partitions, which is the same in one rack.
 //!
 //! [`claim`] is a pure function of the members and the current owners. Its invariants, in order of
 //! priority:

@@ -226,7 +226,6 @@ impl Planner {
             write_time_us: 1_700_000_000_000_001,
             client_timestamp_us: None,
             client: Some((repair::version::ClientId(1), None)),
-            spares_unread: true,
             operation: 1,
             consistency: Consistency::Quorum,
             page_size: None,

@@ -47,7 +47,6 @@ pub struct Cluster {
     alive: ArcSwap<BTreeSet<HostId>>,
     serving: ArcSwap<BTreeSet<HostId>>,
     sick_disks: ArcSwap<BTreeSet<HostId>>,
-    has_lasting_disk_fault: AtomicBool,
     is_initializing: AtomicBool,
     epoch: watch::Sender<u64>,
     liveness: watch::Sender<u64>,
@@ -97,7 +96,6 @@ impl Cluster {
             alive: ArcSwap::from_pointee(BTreeSet::from([me])),
             serving: ArcSwap::default(),
             sick_disks: ArcSwap::default(),
-            has_lasting_disk_fault: AtomicBool::new(false),
             is_initializing: AtomicBool::new(false),
             epoch: watch::Sender::new(0),
             liveness: watch::Sender::new(0),
@@ -151,17 +149,6 @@ impl Cluster {
     /// Whether a node has reported a full or stalled disk. That orders replicas, but excludes none.
     pub fn has_sick_disk(&self, host: HostId) -> bool {
         self.sick_disks.load().contains(&host)
-    }
-
-    /// Whether this node's disk is full or stalled now, and has been sick for longer than gossip
-    /// takes. This node then knows about all disks that fell sick before its own.
-    pub fn has_lasting_disk_fault(&self) -> bool {
-        self.has_lasting_disk_fault.load(Ordering::Relaxed)
-    }
-
-    /// Sets [`Self::has_lasting_disk_fault`].
-    pub fn note_lasting_disk_fault(&self, is_lasting: bool) {
-        self.has_lasting_disk_fault.store(is_lasting, Ordering::Relaxed);
     }
 
     /// Records the state of a node's disk.

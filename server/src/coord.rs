@@ -65,6 +65,6 @@ pub use write::ack_tracker::{KeepHint, SendTo, WriteTargets};
 pub use write::drive::hints::BACKGROUND_MAX;
 pub use write::drive::range_delete::RangeDeleter;
 pub use write::staleness::{DelayHistogram, DelayTotals, ReplicationDelays};
-pub use write::{RowState, WriteOp, WriteResult, WriteStep, WriteSteps, WrittenRow};
+pub use write::{RowState, StampNeeds, WriteOp, WriteResult, WriteStep, WriteSteps, WrittenRow};
 
 pub use crate::replica::{Candidates, SearchQuery};

@@ -246,7 +246,7 @@ planted_bugs! {
     ReadInParts = "read_in_parts",
     /// A read of several CQL partitions ignores the digests of all but the first.
     CompareFirstKey = "compare_first_key",
-    /// The context of a partial read also covers the siblings that were not returned.
+    /// A write also replaces the siblings that the partial read of its context did not return.
     WholeVector = "whole_vector",
     /// A DELETE in a siblings table reads only as many replicas as its level requires.
     DeleteAsksOne = "delete_asks_one",

@@ -1,4 +1,4 @@
-//! Upgrades: node by node from 0.1.4 and 0.1.5, and with a full stop from the older releases.
+//! Upgrades: node by node from 0.1.6, and with a full stop from the older releases.
 //!
 //! The released programs are too large for the repository. `RELEASES` names their directory.
 //! Without it these tests fail, so `make` skips them and says so.
@@ -6,7 +6,6 @@
 mod compression;
 mod full_stop;
 mod mixed;
-mod order;
 mod rollback;
 mod rolling;
 mod secure;
@@ -26,10 +25,11 @@ const FIRST: &str = "72afc4c";
 const SECOND: &str = "372c66b";
 const THIRD: &str = "3c78638";
 const FOURTH: &str = "7ae50e5";
-const PREVIOUS: &str = "5483fa7b";
+const FIFTH: &str = "5483fa7b";
+const PREVIOUS: &str = "24b2b501";
 
 /// A part of the message that refuses an older release.
-const WAY_OUT: &str = "upgrade all nodes to 0.1.4 first, or stop all nodes";
+const WAY_OUT: &str = "upgrade all nodes to 0.1.6 first, or stop all nodes";
 
 /// Unpacks a released program. Returns it with the directory that holds it.
 fn released(release: &str) -> Result<(PathBuf, TempDir)> {

@@ -60,8 +60,6 @@ pub struct ResultFormat {
     secret: Secret,
     /// The creation time recorded in sealed contexts.
     wall_us: i64,
-    /// See [`BindContext::spares_unread`].
-    spares_unread: bool,
     /// How many versions of each row the statement asks for, if it asks for just the newest.
     newest: Option<usize>,
     /// The maximum number of result rows.
@@ -137,7 +135,6 @@ impl ResultFormat {
             execution,
             secret: inputs.secret,
             wall_us: inputs.wall_us,
-            spares_unread: inputs.spares_unread,
             newest: None,
             limit: usize::MAX,
             is_always: false,

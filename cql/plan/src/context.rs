@@ -43,8 +43,6 @@ pub struct BindContext<'a> {
     pub client_timestamp_us: Option<i64>,
     /// The client and its clock, if merge tables keep the order of its writes.
     pub client: Option<(ClientId, Option<ClientClock>)>,
-    /// Whether all members accept a context that spares the siblings which a read did not return.
-    pub spares_unread: bool,
     /// The operation id, which breaks ties between LWW writes with equal timestamps. It is chosen
     /// at random for each execution.
     pub operation: u64,

@@ -118,7 +118,6 @@ impl Fixture {
             write_time_us: NOW_US + 1,
             client_timestamp_us: None,
             client: Some((repair::version::ClientId(1), None)),
-            spares_unread: true,
             operation: 0x0ABC_0000_0000_1234,
             consistency: Consistency::Quorum,
             page_size: None,

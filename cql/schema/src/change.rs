@@ -17,7 +17,6 @@ use super::alter::{Alteration, truncate};
 use super::change_log::{self, ChangeLogs, LogId, LostEntries};
 use super::index_change::{self, IndexSpec};
 use super::layout::{DatacenterOwners, Layout, Leaving, PartitionState};
-use super::moves::ClaimRule;
 use super::replacement::{ReplacementChange, Replacements};
 use super::size::{SchemaLimits, SizeError};
 use super::tables::{
@@ -333,8 +332,7 @@ impl InitialMetadata {
 }
 
 impl MetadataChange {
-    /// Returns the metadata after this change, with the next epoch and with `id` recorded. Owners
-    /// are chosen by [`ClaimRule::Partitions`], which every release has.
+    /// Returns the metadata after this change, with the next epoch and with `id` recorded.
     ///
     /// # Errors
     /// [`ChangeDeclined`] if the change is invalid, has no effect or exceeds
@@ -344,19 +342,18 @@ impl MetadataChange {
         current: &ClusterMetadata,
         id: ChangeId,
     ) -> Result<ClusterMetadata, ChangeDeclined> {
-        self.apply_within(current, id, SchemaLimits::STATEMENT, ClaimRule::Partitions)
+        self.apply_within(current, id, SchemaLimits::STATEMENT)
     }
 
-    /// Like [`Self::apply`], with other limits on the size of the schema, and the cluster's claim.
+    /// Like [`Self::apply`], with other limits on the size of the schema.
     pub fn apply_within(
         &self,
         current: &ClusterMetadata,
         id: ChangeId,
         limits: SchemaLimits,
-        rule: ClaimRule,
     ) -> Result<ClusterMetadata, ChangeDeclined> {
         let mut next = current.clone();
-        self.change(&mut next, rule)?;
+        self.change(&mut next)?;
         replacement::forget_finished(&mut next);
         access::remove_dangling_grants(&mut next);
         change_log::follow(current, &mut next);
@@ -446,14 +443,10 @@ impl MetadataChange {
     }
 
     #[expect(clippy::too_many_lines, reason = "one arm for each change")]
-    pub(crate) fn change(
-        &self,
-        next: &mut ClusterMetadata,
-        rule: ClaimRule,
-    ) -> Result<(), ChangeError> {
+    pub(crate) fn change(&self, next: &mut ClusterMetadata) -> Result<(), ChangeError> {
         match self {
-            Self::Join(member) => moves::join(next, member, rule),
-            Self::JoinInOrder(member) => moves::join_in_order(next, member, rule),
+            Self::Join(member) => moves::join(next, member),
+            Self::JoinInOrder(member) => moves::join_in_order(next, member),
             Self::CreateKeyspace { keyspace, if_not_exists } => {
                 create_keyspace(next, keyspace, *if_not_exists)
             }
@@ -477,7 +470,7 @@ impl MetadataChange {
             Self::DropTable { keyspace, name, if_exists } => {
                 drop_table(next, keyspace, name, *if_exists)
             }
-            Self::Replacement(change) => change.apply(next, rule),
+            Self::Replacement(change) => change.apply(next),
             Self::SetAcceptors(stores) => set_acceptors(next, stores),
             Self::ReplaceAcceptor { old, new } => replace_acceptor(next, *old, *new),
             Self::AlterTable { keyspace, name, alteration, if_exists } => {
@@ -489,11 +482,9 @@ impl MetadataChange {
                 keyspace.map_or(Ok(()), |keyspace| user_types::resolve_table(keyspace, name))
             }
             Self::Truncate { keyspace, name } => truncate(table_mut(next, keyspace, name)?),
-            Self::SetWeight { host, weight } => moves::weigh(next, *host, *weight, rule),
-            Self::SetLeaving { host, leaving } => moves::stand(next, *host, *leaving, rule),
-            Self::LeaveWithoutRebalance { host } => {
-                moves::leave_without_rebalance(next, *host, rule)
-            }
+            Self::SetWeight { host, weight } => moves::weigh(next, *host, *weight),
+            Self::SetLeaving { host, leaving } => moves::stand(next, *host, *leaving),
+            Self::LeaveWithoutRebalance { host } => moves::leave_without_rebalance(next, *host),
             Self::Ready { store, partitions } => {
                 moves::ready(next, *store, partitions);
                 Ok(())
@@ -507,7 +498,7 @@ impl MetadataChange {
                 Ok(())
             }
             Self::Left { host } => {
-                moves::left(next, *host, rule);
+                moves::left(next, *host);
                 Ok(())
             }
             Self::RestoreTable { table } => restored::restore(next, table),
@@ -534,12 +525,12 @@ impl MetadataChange {
             Self::Secure(step) => Ok(step.apply(next)?),
             Self::Role(change) => Ok(change.apply(next)?),
             Self::RestoreRoles(restored) => Ok(restored.apply(next)?),
-            Self::OnBehalfOf { actor, change } => access::apply_as(actor, change, next, rule),
+            Self::OnBehalfOf { actor, change } => access::apply_as(actor, change, next),
             Self::WithProof { actor, proof, change } => {
                 next.access.require_proof(actor, proof)?;
-                access::apply_as(actor, &Self::Role(change.clone()), next, rule)
+                access::apply_as(actor, &Self::Role(change.clone()), next)
             }
-            Self::WithLog(change) => change_log::start_with(next, change, rule),
+            Self::WithLog(change) => change_log::start_with(next, change),
             Self::SetWaits { epoch, .. } if *epoch != next.epoch => Ok(()),
             Self::SetWaits { waits, .. } => {
                 next.waits.clone_from(waits);
@@ -550,7 +541,7 @@ impl MetadataChange {
                 Ok(())
             }
             Self::LeftWithLogs { host, store, lost } => {
-                change_log::left(next, *host, *store, lost, rule);
+                change_log::left(next, *host, *store, lost);
                 Ok(())
             }
         }

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::alter::Alteration;
 use super::change::{ChangeError, MetadataChange};
-use super::moves::{self, ClaimRule};
+use super::moves;
 use super::tables::{Table, TableId};
 use super::value::{ClusterMetadata, Member};
 
@@ -209,10 +209,9 @@ impl MetadataChange {
 pub(super) fn start_with(
     next: &mut ClusterMetadata,
     change: &MetadataChange,
-    rule: ClaimRule,
 ) -> Result<(), ChangeError> {
     let first_new = TableId(next.schema.next_table);
-    change.change(next, rule)?;
+    change.change(next)?;
     let table = |(keyspace, name)| next.schema.keyspaces.get(keyspace)?.tables.get(name);
     let Some(table) = change.sets_cdc().and_then(table) else { return Ok(()) };
     // A node that knows a new table also knows its log.
@@ -235,15 +234,9 @@ pub(super) fn confirm(next: &mut ClusterMetadata, id: LogId) {
 ///
 /// A member that is still a replica may log more writes if its proposal times out and is chosen
 /// later. Its logs therefore count as lost.
-pub(super) fn left(
-    next: &mut ClusterMetadata,
-    host: HostId,
-    store: StoreId,
-    lost: &LostEntries,
-    rule: ClaimRule,
-) {
+pub(super) fn left(next: &mut ClusterMetadata, host: HostId, store: StoreId, lost: &LostEntries) {
     let is_handed_over = next.is_free(host) && next.logging_stores().contains(&store);
-    moves::left(next, host, rule);
+    moves::left(next, host);
     if is_handed_over && next.member(host).is_none() {
         let epoch = next.epoch + 1;
         next.change_logs.ended.push(EndedStore { store, epoch, lost: lost.clone() });

@@ -24,8 +24,7 @@ use std::sync::Arc;
 use ring::{HostId, Node, PartitionId, Placement, RingChange, StoreId, Strategy};
 use uuid::Uuid;
 
-pub use self::owners::ClaimRule;
-use self::owners::owners;
+use self::owners::{claim_ring, owners};
 use super::change::{ChangeError, WEIGHT};
 use super::layout::{KeyspacePlacements, Layout, Leaving, PartitionState};
 use super::replacement;
@@ -139,9 +138,8 @@ pub(super) fn plan(
     next: &mut ClusterMetadata,
     datacenter: &str,
     changed: HostId,
-    rule: ClaimRule,
 ) -> Result<(), ChangeError> {
-    let owners = owners(next, datacenter, changed, rule);
+    let owners = owners(next, datacenter, changed);
     if owners.is_empty() {
         return Err(ChangeError::NoOwnersLeft);
     }
@@ -250,7 +248,6 @@ pub(super) fn stand(
     next: &mut ClusterMetadata,
     host: HostId,
     leaving: Option<Leaving>,
-    rule: ClaimRule,
 ) -> Result<(), ChangeError> {
     let datacenter = next.member(host).map(|member| member.datacenter.clone());
     let datacenter = datacenter.ok_or(ChangeError::NoHost { host })?;
@@ -275,7 +272,7 @@ pub(super) fn stand(
         advance_moves(next);
         return is_bounded(next);
     }
-    plan_fewer(next, &datacenter, host, rule)
+    plan_fewer(next, &datacenter, host)
 }
 
 /// Starts to decommission a member while another member may be down.
@@ -286,7 +283,6 @@ pub(super) fn stand(
 pub(super) fn leave_without_rebalance(
     next: &mut ClusterMetadata,
     host: HostId,
-    rule: ClaimRule,
 ) -> Result<(), ChangeError> {
     let leaving = Some(Leaving::Decommissioning);
     let datacenter = next.member(host).map(|member| member.datacenter.clone());
@@ -295,7 +291,7 @@ pub(super) fn leave_without_rebalance(
     let mut owners = goal.owners.clone();
     let own = owners.iter_mut().find(|owners| owners.datacenter.as_ref() == Some(&datacenter));
     let (Some(own), true) = (own, next.is_settled() && next.stays(host)) else {
-        return stand(next, host, leaving, rule);
+        return stand(next, host, leaving);
     };
     next.leaving.extend(leaving.map(|leaving| (host, leaving)));
     check_enough_nodes(next, &datacenter)?;
@@ -315,10 +311,9 @@ fn plan_fewer(
     next: &mut ClusterMetadata,
     datacenter: &str,
     changed: HostId,
-    rule: ClaimRule,
 ) -> Result<(), ChangeError> {
     needs_fewer(next);
-    plan(next, datacenter, changed, rule)
+    plan(next, datacenter, changed)
 }
 
 /// Lowers `nodes_min` to the number of staying members, so that the cluster still counts as formed.
@@ -332,7 +327,6 @@ pub(super) fn weigh(
     next: &mut ClusterMetadata,
     host: HostId,
     weight: u16,
-    rule: ClaimRule,
 ) -> Result<(), ChangeError> {
     if weight == WEIGHT {
         next.weights.remove(&host);
@@ -344,9 +338,9 @@ pub(super) fn weigh(
     let Some(datacenter) = datacenter else { return Ok(()) };
     if weight == 0 {
         check_enough_nodes(next, &datacenter)?;
-        return plan_fewer(next, &datacenter, host, rule);
+        return plan_fewer(next, &datacenter, host);
     }
-    plan(next, &datacenter, host, rule)
+    plan(next, &datacenter, host)
 }
 
 /// Checks that enough members stay for every replication factor and for the register's acceptors.
@@ -411,7 +405,7 @@ fn give_up_blocking_losses(next: &mut ClusterMetadata) {
 /// A layout can still refer to the member if a node that should replace it is down. The member is
 /// then marked as lost, provided that the other replicas are a majority. Those replicas have all of
 /// its data.
-pub(super) fn left(next: &mut ClusterMetadata, host: HostId, rule: ClaimRule) {
+pub(super) fn left(next: &mut ClusterMetadata, host: HostId) {
     let Some(member) = next.member(host).cloned() else { return };
     if next.leaving.get(&host) != Some(&Leaving::Decommissioning) {
         return;
@@ -426,7 +420,7 @@ pub(super) fn left(next: &mut ClusterMetadata, host: HostId, rule: ClaimRule) {
     }
     // After `leave_without_rebalance`, some members own more than their share, so rebalance.
     let mut even = next.clone();
-    if plan(&mut even, &member.datacenter, host, rule).is_ok() {
+    if plan(&mut even, &member.datacenter, host).is_ok() {
         *next = even;
     }
 }
@@ -536,11 +530,7 @@ fn note_report(state: &mut PartitionState, store: StoreId) {
 
 /// Registers a node, or updates its store id or addresses. A node that should own ring partitions
 /// but has none is assigned its share.
-pub(super) fn join(
-    next: &mut ClusterMetadata,
-    member: &Member,
-    rule: ClaimRule,
-) -> Result<(), ChangeError> {
+pub(super) fn join(next: &mut ClusterMetadata, member: &Member) -> Result<(), ChangeError> {
     let mut has_moved = false;
     match next.members.binary_search_by_key(&member.host, |known| known.host) {
         Ok(at) => {
@@ -556,7 +546,7 @@ pub(super) fn join(
     }
     let owns = next.layouts[usize::from(next.goal())].names(member.host);
     if next.stays(member.host) && (!owns || has_moved) {
-        return plan(next, &member.datacenter, member.host, rule);
+        return plan(next, &member.datacenter, member.host);
     }
     Ok(())
 }
@@ -566,10 +556,9 @@ pub(super) fn join(
 pub(super) fn join_in_order(
     next: &mut ClusterMetadata,
     member: &Member,
-    rule: ClaimRule,
 ) -> Result<(), ChangeError> {
     let is_forming = !next.is_formed() && next.schema.keyspaces.is_empty();
-    join(next, member, rule)?;
+    join(next, member)?;
     if !is_forming || !next.stays(member.host) {
         return Ok(());
     }
@@ -591,7 +580,7 @@ pub(super) fn join_in_order(
         has_data: false,
         factor: next.claim_spread as usize,
     };
-    let ranks = rule.claim(&change, weight);
+    let ranks = claim_ring(&change, weight);
     let mut owners = next.layouts[usize::from(next.goal())].owners.clone();
     for known in owners.iter_mut().filter(|it| it.datacenter.as_ref() == Some(&member.datacenter)) {
         known.hosts = ranks.iter().map(|rank| ranked[rank].host).collect();

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use super::change::ChangeError;
 use super::layout::Layout;
-use super::moves::{self, ClaimRule};
+use super::moves;
 use super::value::{ClusterMetadata, Member};
 
 /// The part of the metadata that replacements need.
@@ -77,11 +77,7 @@ impl ClusterMetadata {
 }
 
 impl ReplacementChange {
-    pub(super) fn apply(
-        &self,
-        next: &mut ClusterMetadata,
-        rule: ClaimRule,
-    ) -> Result<(), ChangeError> {
+    pub(super) fn apply(&self, next: &mut ClusterMetadata) -> Result<(), ChangeError> {
         match self {
             Self::SetName(host, name) => {
                 next.replacements.names.remove(host);
@@ -95,13 +91,13 @@ impl ReplacementChange {
                 }
                 next.replacements.names.extend(name.clone().map(|name| (member.host, name)));
                 next.replacements.predecessors.insert(member.host, *predecessor);
-                moves::join(next, member, rule)
+                moves::join(next, member)
             }
             Self::Release(host) => {
                 let standby = next.member(*host).filter(|_| next.is_standby(*host));
                 let Some(member) = standby.cloned() else { return Ok(()) };
                 next.replacements.predecessors.remove(host);
-                moves::join(next, &member, rule)
+                moves::join(next, &member)
             }
             Self::Forget(host) => {
                 forget_standby(next, *host);

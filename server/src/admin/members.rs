@@ -8,7 +8,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::post;
 use axum::{Json, Router};
 use ring::register::{ChangeId, Stores};
-use schema::{ChangeDeclined, Leaving, Member, MetadataChange, SchemaLimits, Snapshot};
+use schema::{ChangeDeclined, Leaving, Member, MetadataChange, Snapshot};
 
 use super::http::CHANGE_WAIT;
 use super::status::AdminState;
@@ -106,9 +106,7 @@ async fn set_leaving(
         Ok(change) => change,
         Err(why) => return refused(&why),
     };
-    let rule = state.cluster.claim_rule(&snapshot.value);
-    let next = change.apply_within(&snapshot.value, ChangeId(0), SchemaLimits::STATEMENT, rule);
-    let planned = match next {
+    let planned = match change.apply(&snapshot.value, ChangeId(0)) {
         Ok(next) => Snapshot::new(next),
         Err(ChangeDeclined::Nothing) => {
             return plan(state, &snapshot);

@@ -94,8 +94,6 @@ pub enum BackupError {
     /// A command has passed settings that would be used with the node's own credentials.
     #[error("the settings for the object store contain no key")]
     NoKey,
-    #[error("{node} runs a release that cannot encrypt backups: upgrade it first")]
-    CannotEncrypt { node: SocketAddr },
     #[error("the key would reach {node} without TLS: run `starling secure nodes` first")]
     KeyInPlainText { node: SocketAddr },
     /// A node did not respond to a request for its files.

@@ -22,7 +22,6 @@ use super::error::BackupError;
 use super::part_writer::checked;
 use super::take::{Backups, NodeChoice, Storage};
 use super::uploads::UploadOrder;
-use crate::cluster::Feature;
 use crate::peer::{Call, PeerAnswer, PeerRequest, Refusal, decode, encode};
 
 /// The timeout for verifying, listing or deleting a part.
@@ -53,7 +52,7 @@ enum FileOrder {
     Progress { export: u128 },
     /// `()`.
     Succeeded { taken_us: i64 },
-    /// `()`. Needs [`Feature::EncryptedBackups`].
+    /// `()`.
     UploadEncrypted { export: u128, order: UploadOrder, key: EncryptionKey },
 }
 
@@ -107,11 +106,10 @@ impl Backups {
         let Some(key) = order.key.clone() else {
             return self.ask_uploaders(hosts, FileOrder::Upload { export, order }).await;
         };
-        let (snapshot, cluster) = (self.snapshot().await?, &self.parts.peers.cluster);
-        for host in hosts.iter().filter(|host| **host != cluster.me()) {
+        let snapshot = self.snapshot().await?;
+        for host in hosts.iter().filter(|host| **host != self.parts.peers.cluster.me()) {
             let node = snapshot.member(*host).ok_or(BackupError::Moved)?.internode;
-            let can_encrypt = cluster.supports(*host, Feature::EncryptedBackups);
-            check_key_recipient(node, snapshot.value.access.stage, can_encrypt)?;
+            check_key_recipient(node, snapshot.value.access.stage)?;
         }
         self.ask_uploaders(hosts, FileOrder::UploadEncrypted { export, order, key }).await
     }
@@ -325,19 +323,11 @@ impl Backups {
 }
 
 /// Checks that another node may be sent the key of a repository.
-fn check_key_recipient(
-    node: SocketAddr,
-    stage: Stage,
-    can_encrypt: Option<bool>,
-) -> Result<(), BackupError> {
+fn check_key_recipient(node: SocketAddr, stage: Stage) -> Result<(), BackupError> {
     if stage == Stage::Open && !node.ip().to_canonical().is_loopback() {
         return Err(BackupError::KeyInPlainText { node });
     }
-    match can_encrypt {
-        Some(true) => Ok(()),
-        Some(false) => Err(BackupError::CannotEncrypt { node }),
-        None => Err(BackupError::Unreachable { node, why: "its release is unknown".to_owned() }),
-    }
+    Ok(())
 }
 
 fn respond<T: Serialize>(outcome: Result<T, BackupError>) -> Bytes {
@@ -351,16 +341,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_is_sent_only_over_tls_or_loopback_and_to_nodes_that_use_it() {
-        for (node, stage, can_encrypt, is_sent) in [
-            ("127.0.0.2:7000", Stage::Open, Some(true), true),
-            ("10.0.0.2:7000", Stage::Open, Some(true), false),
-            ("10.0.0.2:7000", Stage::Nodes, Some(true), true),
-            ("10.0.0.2:7000", Stage::Clients, Some(false), false),
-            ("10.0.0.2:7000", Stage::Clients, None, false),
+    fn a_key_is_sent_only_over_tls_or_loopback() {
+        for (node, stage, is_sent) in [
+            ("127.0.0.2:7000", Stage::Open, true),
+            ("10.0.0.2:7000", Stage::Open, false),
+            ("10.0.0.2:7000", Stage::Nodes, true),
         ] {
-            let checked = check_key_recipient(node.parse().unwrap(), stage, can_encrypt);
-            assert_eq!(checked.is_ok(), is_sent, "{node} {stage} {can_encrypt:?}");
+            let checked = check_key_recipient(node.parse().unwrap(), stage);
+            assert_eq!(checked.is_ok(), is_sent, "{node} {stage}");
         }
     }
 

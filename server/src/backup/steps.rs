@@ -128,15 +128,6 @@ impl Participant {
         outcome
     }
 
-    /// Writes a whole part without a cut, for a coordinator of 0.1.4 without this node's gossip.
-    pub(super) async fn copy_at_once(&self, order: CopyOrder) -> Result<Copied, BackupError> {
-        let folder = checked(&order.folder)?;
-        let guard = Arc::clone(&self.writing).try_lock_owned().map_err(|_| BackupError::Busy)?;
-        let (part, guard) = self.checkpoint(guard, order, folder).await?;
-        let cluster = Arc::clone(&self.cluster);
-        Ok(write(guard, move || part.finish(&cluster, None)).await?.0)
-    }
-
     /// Ends the sessions that their coordinators have abandoned. Never returns.
     pub(super) async fn expire_sessions(&self) {
         let deadline = || self.sessions.lock().values().map(|it| it.begun + SESSION_MAX).min();

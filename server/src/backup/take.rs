@@ -118,12 +118,6 @@ impl Backups {
         Ok(encode(&outcome.map_err(|error| error.to_string())))
     }
 
-    /// Like [`Self::step_for`], for [`PeerRequest::Copy`]. 0.1.4 sends it before gossip arrives.
-    pub async fn copy_for(&self, order: &[u8]) -> Result<Bytes, Refusal> {
-        let copied = self.participant.copy_at_once(decode(order)?).await;
-        Ok(encode(&copied.map_err(|error| error.to_string())))
-    }
-
     /// Frees the state of backups that their coordinators have abandoned. Never returns.
     pub async fn expire_sessions(&self) {
         self.participant.expire_sessions().await;

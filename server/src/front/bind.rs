@@ -5,7 +5,6 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use plan::{self, BindContext, Budget, ClientDriver, LivePeers, Plan, PlanError, Prepared};
 use ring::HostId;
@@ -20,7 +19,7 @@ use super::memory::ConnectionMemory;
 use super::request::{InFlightRequest, RequestContext, StatementRequest};
 use super::statement::{KnownStatement, SentColumns, parse, unprepared};
 use super::statement_id::{Ids, StatementId, UnpreparedIds};
-use crate::cluster::{Cluster, Feature, Features};
+use crate::cluster::Cluster;
 use crate::faults::plant;
 
 /// How many prepared statements a connection caches.
@@ -31,9 +30,6 @@ const RECENT_BYTES_MAX: usize = 64 << 10;
 
 /// A request keeps the shape of a longer statement as text, because its syntax tree can be large.
 const SYNTAX_TEXT_BYTES_MAX: usize = 2 << 10;
-
-/// How often a connection checks the members, while one has an earlier or unknown release.
-const FEATURES_AGE_MAX: Duration = Duration::from_millis(250);
 
 impl Front {
     /// Plans a request under the current metadata and binds its values. The planned statements are
@@ -77,11 +73,7 @@ impl Front {
             rights = &first_snapshot.rights;
         });
         let rights = rights.of(&context.actor).map_err(PlanError::from)?;
-        // During an upgrade, a plan may use only what the other members understand.
-        let features = recent.features(&self.parts.cluster, &snapshot, context.begun);
-        let mut spares_unread = features.contains(Feature::SparedDots);
-        plant!(faults, WholeVector, spares_unread = false);
-        let mut clock = clock.filter(|_| features.contains(Feature::ClientClocks));
+        let mut clock = *clock;
         plant!(faults, OneClockPerAddress, clock = None);
         let client = context.client.id.get().map(|id| (*id, clock));
         let (prepared, params) = match &*statement {
@@ -109,14 +101,13 @@ impl Front {
                 planned.extend(runs.map(|run| Arc::clone(&run[0].0)));
                 let params = batch_params(batch);
                 let bind_context = self.bind_context(&params, context.driver, &snapshot, rights);
-                let bind_context = BindContext { client, spares_unread, ..bind_context };
+                let bind_context = BindContext { client, ..bind_context };
                 return Ok(plan::bind_batch(batch.kind, &statements, &bind_context)?);
             }
         };
         context.note(|| format!("Planned under epoch {} of the metadata", snapshot.epoch()));
         let bind_context = self.bind_context(params, context.driver, &snapshot, rights);
-        let plan =
-            prepared.bind(&params.values, &BindContext { client, spares_unread, ..bind_context });
+        let plan = prepared.bind(&params.values, &BindContext { client, ..bind_context });
         planned.push(prepared);
         Ok(plan?)
     }
@@ -191,7 +182,6 @@ impl Front {
             write_time_us: self.parts.write_clock.tick_us(),
             client_timestamp_us: params.timestamp_us,
             client: None,
-            spares_unread: true,
             operation: self.parts.random.next_u64(),
             consistency: params.consistency,
             page_size: params.page_size,
@@ -278,37 +268,11 @@ pub(super) struct RecentStatements {
     next: usize,
     sent_columns: SentColumns,
     unprepared: UnpreparedIds,
-    /// The result of [`Self::features`], and until when it holds.
-    features: Option<(Option<Instant>, Features)>,
     /// Fault injection: the metadata of the connection's first request.
     first: Option<Arc<Snapshot>>,
 }
 
 impl RecentStatements {
-    /// Returns the features of statements that no member is known to lack.
-    fn features(&mut self, cluster: &Cluster, snapshot: &Snapshot, now: Instant) -> Features {
-        if let Some((until, features)) = self.features
-            && until.is_none_or(|until| now < until)
-        {
-            return features;
-        }
-        let mut until = None;
-        let is_supported = |feature: &Feature| {
-            snapshot.value.members.iter().all(|member| {
-                let supports = cluster.supports(member.host, *feature);
-                // That member may be upgraded soon, so the result must expire.
-                if supports != Some(true) {
-                    until = Some(now + FEATURES_AGE_MAX);
-                }
-                supports != Some(false)
-            })
-        };
-        let all = [Feature::ClientClocks, Feature::SparedDots];
-        let features = all.into_iter().filter(is_supported).collect();
-        self.features = Some((until, features));
-        features
-    }
-
     fn find(&mut self, front: &Front, id: &[u8]) -> Option<Arc<KnownStatement>> {
         let at = self.statements.iter().position(|known| known.id == *id);
         if let Some(at) = at {

@@ -9,7 +9,7 @@ use futures::future::join_all;
 use ring::HostId;
 use tokio::time::{sleep, timeout};
 
-use crate::cluster::{Feature, Skews};
+use crate::cluster::Skews;
 use crate::peer::{Call, Class, PeerAnswer, PeerRequest, Peers};
 
 /// The pause between two steps, and the timeout of a probe.
@@ -32,7 +32,7 @@ pub async fn run(peers: Peers, skews: Arc<Skews>) {
 
 async fn probe(peers: &Peers, skews: &Skews, host: HostId) {
     let Peers { cluster, clock, .. } = peers;
-    if host == cluster.me() || cluster.supports(host, Feature::ClockProbes) != Some(true) {
+    if host == cluster.me() {
         return;
     }
     let Some(snapshot) = cluster.snapshot() else { return };

@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use ring::HostId;
 
 use crate::clock::Random;
-use crate::cluster::{Cluster, Feature};
+use crate::cluster::Cluster;
 use crate::peer::{Call, Class, PeerAnswer, PeerRequest, Peers};
 use crate::store::commit::CommitHandle;
 use crate::store::writer::Ticket;
@@ -58,11 +58,9 @@ pub async fn deposit(peers: &Peers, commits: &CommitHandle, random: &Random) {
     let (cluster, alive) = (&peers.cluster, peers.cluster.alive());
     let Some(snapshot) = cluster.snapshot() else { return };
     let Some(me) = snapshot.member(cluster.me()) else { return };
-    let is_able =
-        |host| alive.contains(&host) && cluster.supports(host, Feature::Runs) == Some(true);
     let members = snapshot.value.members.iter();
     let mut candidates: Vec<_> =
-        members.filter(|it| it.host != me.host && is_able(it.host)).collect();
+        members.filter(|it| it.host != me.host && alive.contains(&it.host)).collect();
     candidates.sort_by_cached_key(|it| {
         (it.datacenter == me.datacenter && it.rack == me.rack, random.next_u64())
     });
@@ -79,9 +77,7 @@ pub async fn deposit(peers: &Peers, commits: &CommitHandle, random: &Random) {
 pub(super) async fn redeem(peers: &Peers, commits: &CommitHandle) {
     let Some(Ticket { notary, number }) = commits.writer().unredeemed() else { return };
     let Some(snapshot) = peers.cluster.snapshot() else { return };
-    // The notary had the feature at the stop, and its gossip may not have arrived yet.
-    let is_downgraded = peers.cluster.supports(notary, Feature::Runs) == Some(false);
-    let Some(notary) = snapshot.member(notary).filter(|_| !is_downgraded) else { return };
+    let Some(notary) = snapshot.member(notary) else { return };
     if peers.call(notary, &call(PeerRequest::RedeemTicket { number }), WAIT).await == Ok(true) {
         commits.writer().keep();
     }

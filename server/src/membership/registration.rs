@@ -8,8 +8,8 @@ use std::sync::Arc;
 use ring::register::RegisterValue;
 use schema::{Member, MetadataChange, Snapshot};
 
-use super::{DirectoryRefused, EAGER_PAUSE, LISTEN_MAX, Membership, PROPOSE_WAIT};
-use crate::cluster::{Feature, Objection, Phase, SEEDS_PAGE};
+use super::{DirectoryRefused, LISTEN_MAX, Membership, PROPOSE_WAIT};
+use crate::cluster::{Objection, Phase, SEEDS_PAGE};
 use crate::faults::Fault;
 use crate::register::ProposeFailure;
 
@@ -47,7 +47,6 @@ impl Membership {
                 () = self.until_twin(snapshot) => return AGAIN,
             }
         } else {
-            self.wait_for_features(snapshot).await;
             // Set the weight first, so that the node's initial share of the ring is correct.
             self.ask_for_weight().await;
             let join = Box::pin(self.standby_change(&snapshot.value)).await.unwrap_or(join);
@@ -59,20 +58,6 @@ impl Membership {
             _ if is_registered => Phase::Member,
             Ok(_) => AGAIN,
             Err(failure) => blocked(&failure, snapshot, &member),
-        }
-    }
-
-    /// Waits briefly for the members' gossip, if their releases decide which rows this join moves.
-    async fn wait_for_features(&self, snapshot: &Snapshot) {
-        let members = &snapshot.value.members;
-        if snapshot.keyspaces.is_empty() || members.iter().all(|it| it.rack == self.address.rack) {
-            return;
-        }
-        let is_unknown =
-            |it: &Member| self.cluster.supports(it.host, Feature::ReplicaClaim).is_none();
-        let deadline = self.clock.now() + LISTEN_MAX;
-        while members.iter().any(is_unknown) && self.clock.now() < deadline {
-            tokio::time::sleep(EAGER_PAUSE).await;
         }
     }
 

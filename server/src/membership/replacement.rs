@@ -2,8 +2,8 @@
 //!
 //! The node registers as a standby of that member, its predecessor. An operator's `starling remove`
 //! and the automatic replacement then make the same metadata change; see
-//! [`schema::ReplacementChange`]. If the metadata has no names, an earlier release may be running.
-//! The node then joins in the usual way, and only withholds its readiness.
+//! [`schema::ReplacementChange`]. If the metadata has no names yet, the node joins in the usual
+//! way, and only withholds its readiness.
 //!
 //! Invariant: with `wait` or `replace`, the node is ready only when it has its predecessor's rows,
 //! or when the predecessor has returned. A rollout therefore cannot take a second replica away.
@@ -18,7 +18,7 @@ use schema::{ChangeDeclined, ClusterMetadata, Leaving, Member, MetadataChange, R
 
 use super::reports::{Downtime, Names};
 use super::{Membership, MembershipWarnings, PROPOSE_WAIT};
-use crate::cluster::{Cluster, Feature};
+use crate::cluster::Cluster;
 use crate::config::{Config, OnEmptyDisk};
 use crate::peer::{PeerRequest, Target};
 use crate::register::Proposed;
@@ -97,9 +97,7 @@ impl Membership {
         self.forget_standbys(value).await;
         let has_name = self.record_name(value).await;
         // A rollout may take the disk as soon as the node is ready. Its successor needs the name.
-        let needs_name = !has_name
-            && self.replacement.mode != OnEmptyDisk::Join
-            && !self.has_earlier_release(value);
+        let needs_name = !has_name && self.replacement.mode != OnEmptyDisk::Join;
         let awaits_name = needs_name && starting_for.is_some_and(|time| time < NAME_WAIT);
         let reason = if let Some(old) = value.predecessor_of(self.cluster.me()) {
             *unrecorded = Predecessor::Absent;
@@ -146,8 +144,7 @@ impl Membership {
         }
     }
 
-    /// Returns whether the metadata is current. A node with `join` records no name, so that its
-    /// cluster can return to an earlier release.
+    /// Returns whether the metadata is current. A node with `join` records no name.
     async fn record_name(&self, value: &ClusterMetadata) -> bool {
         let me = self.cluster.me();
         let name =
@@ -155,20 +152,12 @@ impl Membership {
         if value.name_of(me) == name.as_deref() {
             return true;
         }
-        let is_updated = value.is_formed()
-            && (value.needs_replacements_format()
-                || self.cluster.member_without(value, Feature::Replacements).is_none())
-            && self.propose_step(ReplacementChange::SetName(me, name)).await;
+        let is_updated =
+            value.is_formed() && self.propose_step(ReplacementChange::SetName(me, name)).await;
         if is_updated {
             tracing::info!("updated this node's name in the metadata (node.on_empty_disk)");
         }
         is_updated
-    }
-
-    /// Whether a member is known to run a release that cannot read names.
-    fn has_earlier_release(&self, value: &ClusterMetadata) -> bool {
-        let mut members = value.members.iter();
-        members.any(|it| self.cluster.supports(it.host, Feature::Replacements) == Some(false))
     }
 
     async fn propose_step(&self, step: ReplacementChange) -> bool {

@@ -22,7 +22,7 @@ use schema::{Member, Snapshot, Wait};
 use tokio::sync::Notify;
 
 use crate::clock::{Clock, Random};
-use crate::cluster::{Cluster, Feature};
+use crate::cluster::Cluster;
 use crate::durations::signed_micros;
 use crate::faults::{Fault, Faults};
 use crate::peer::{Call, Class, Hello, PeerAnswer, PeerRequest, Peers, PlaceExchange};
@@ -201,11 +201,8 @@ impl Witness {
         let mut refreshed_us = tokio::time::timeout(ANSWER_MAX * 2, turn).await.map_err(|_| me)?;
         let (now_us, alive) = (self.clock.wall_us(), self.cluster.alive());
         refreshed_us.retain(|_, at| Duration::from_micros(now_us.abs_diff(*at)) < wait / 4);
-        let is_stale = |member: &&Member| {
-            member.host != me
-                && !refreshed_us.contains_key(&member.host)
-                && self.cluster.supports(member.host, Feature::Runs) != Some(false)
-        };
+        let is_stale =
+            |member: &&Member| member.host != me && !refreshed_us.contains_key(&member.host);
         let stale: Vec<_> = snapshot.value.members.iter().filter(is_stale).collect();
         if stale.is_empty() || self.faults.on(Fault::PurgeByOwners) {
             return Ok(());
@@ -293,9 +290,6 @@ impl Witness {
 
     /// Presents a member's place to it, and returns whether its current place has replaced that.
     async fn ask(&self, peers: &Peers, member: &Member) -> bool {
-        if self.cluster.supports(member.host, Feature::Runs) != Some(true) {
-            return false;
-        }
         let known = self.known(member.host);
         let call =
             Call::postcard(PeerRequest::CheckPlace, &(known, self.wait()), PeerAnswer::Applied);

@@ -38,19 +38,21 @@ pub struct InitPort {
 
 /// The first CQL port of a node.
 pub(super) struct ClientPort {
+    network: Arc<dyn Network>,
     socket: Box<dyn ListenSocket>,
     initializer: Option<Initializer>,
 }
 
 impl ClientPort {
     pub(super) async fn bind(
-        network: &dyn Network,
+        network: Arc<dyn Network>,
         configured: SocketAddr,
         initializer: Option<Initializer>,
     ) -> Result<Self> {
         let temporary = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
         let address = if initializer.is_some() { temporary } else { configured };
-        Ok(Self { socket: listen(network, address).await?, initializer })
+        let socket = listen(network.as_ref(), address).await?;
+        Ok(Self { network, socket, initializer })
     }
 
     pub(super) fn is_temporary(&self) -> bool {
@@ -65,7 +67,6 @@ impl NodeParts {
         let clock = Arc::clone(&self.clock);
         let phase = Arc::clone(&self.phase);
         let anti_entropy = Arc::clone(&self.anti_entropy);
-        let network = Arc::clone(&self.introduction.network);
         let configured = self.config.cql_bind();
         let pauses = self.introduction.pauses.watch();
         // Correctness does not depend on the waits, so the simulation skips them to test the node
@@ -73,7 +74,7 @@ impl NodeParts {
         let waits = matches!(self.threads, Threads::Own { .. });
         let hold = if waits { HOLD_MAX } else { Duration::ZERO };
         jobs.start_fallible("clients", async move {
-            let ClientPort { mut socket, initializer } = port;
+            let ClientPort { network, mut socket, initializer } = port;
             if let Some(initializer) = initializer {
                 while **phase.load() != Phase::Member || anti_entropy.fence().is_up() {
                     tokio::time::sleep(MEMBER_POLL).await;

@@ -248,7 +248,7 @@ impl PeerHandler {
                 Ok(verdict(self.notary.approve(from.host, number)))
             }
             PeerRequest::Write { level, as_stand_in } => {
-                self.write(from.host, received.body, level, as_stand_in, wait, received.trace).await
+                self.write(received.body, level, as_stand_in, wait, received.trace).await
             }
             PeerRequest::ReadRow { .. }
             | PeerRequest::ReadNewer { .. }
@@ -280,8 +280,9 @@ impl PeerHandler {
             PeerRequest::Search => self.search(&received.body, wait).await,
             PeerRequest::Probe { host } => self.probe(from, host, wait).await,
             PeerRequest::Hint { missed } => self.keep_hints(received.body, &missed).await,
-            // 0.1.4 sends these while it has only a part of this node's gossip, and tries again.
+            // No supported release sends these.
             PeerRequest::Exchange { .. }
+            | PeerRequest::Copy
             | PeerRequest::Holding { .. }
             | PeerRequest::RepairRows { .. }
             | PeerRequest::CompareTables { .. } => Err(Refusal::NotReady),
@@ -327,7 +328,6 @@ impl PeerHandler {
             PeerRequest::PaxosGroups => Ok((PeerAnswer::Paxos, self.serial.serve_groups().await?)),
             PeerRequest::BackupStep => self.backups.step_for(&received.body).await.map(copied),
             PeerRequest::BackupFiles => self.backups.files_for(&received.body).await.map(copied),
-            PeerRequest::Copy => self.backups.copy_for(&received.body).await.map(copied),
         }
     }
 

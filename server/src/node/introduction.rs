@@ -7,7 +7,7 @@ use crate::auth::Security;
 use crate::clock::Clock;
 use crate::cluster::{Cluster, RefusalKind, Skews};
 use crate::membership::witness::Witness;
-use crate::network::{Network, PauseDetector, PauseWatch};
+use crate::network::{PauseDetector, PauseWatch};
 use crate::peer::{Class, CompressionPolicy, Handshake, Hello, PROTOCOL, PlaceExchange};
 
 /// This node's identity, for handshakes.
@@ -16,7 +16,6 @@ pub(crate) struct NodeHandshake {
     pub(crate) cluster: Arc<Cluster>,
     pub(crate) witness: Arc<Witness>,
     pub(crate) clock: Arc<dyn Clock>,
-    pub(crate) network: Arc<dyn Network>,
     pub(crate) pauses: Arc<PauseDetector>,
     pub(crate) cluster_name: String,
     pub(crate) internode: SocketAddr,
@@ -71,10 +70,6 @@ impl Handshake for NodeHandshake {
 
     fn security(&self) -> Option<&Arc<Security>> {
         self.security.as_ref()
-    }
-
-    fn network(&self) -> Option<&dyn Network> {
-        Some(self.network.as_ref())
     }
 
     fn checked_release(&self, peer: SocketAddr, refusal: Option<&str>) {

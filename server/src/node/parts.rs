@@ -114,7 +114,7 @@ impl NodeParts {
         commits.logs().follow(Arc::clone(&cluster), Arc::clone(&clock));
         let fence = Arc::new(Fence::load(engine.as_ref(), commits.clone())?.with_faults(faults));
         let witness = witness(&config, &cluster, &commits, &engine, &fence, &clock, &random);
-        let introduction = introduction(&config, &witness, &write_clock, &network, &auth);
+        let introduction = introduction(&config, &witness, &write_clock, &auth);
         let pool = Pool::new(introduction.clone(), pool_options(&config, &clock, network));
         let pool = Arc::new(pool.with_large_rows(&memory, threads.heavy()));
         let peers = Peers { cluster: cluster.clone(), pool: pool.clone(), clock: clock.clone() };
@@ -551,14 +551,12 @@ fn introduction(
     config: &Config,
     witness: &Arc<Witness>,
     write_clock: &Arc<HybridClock>,
-    network: &Arc<dyn Network>,
     auth: &AuthParts,
 ) -> Arc<NodeHandshake> {
     Arc::new(NodeHandshake {
         cluster: Arc::clone(&witness.cluster),
         witness: Arc::clone(witness),
         clock: Arc::clone(&witness.clock),
-        network: Arc::clone(network),
         pauses: PauseDetector::new(Arc::clone(&witness.clock), config.timeouts.write),
         cluster_name: config.cluster.name.clone(),
         internode: advertised(config, config.internode.port),

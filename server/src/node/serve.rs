@@ -311,7 +311,8 @@ impl Listeners {
         let internode = config.internode_bind();
         let frame_bytes_max = config.internode.frame_bytes_max.as_len();
         let network = environment.network.as_ref();
-        let cql = ClientPort::bind(network, config.cql_bind(), initializer).await;
+        let cql_network = Arc::clone(&environment.network);
+        let cql = ClientPort::bind(cql_network, config.cql_bind(), initializer).await;
         let peers = Listener::bind(network, internode, frame_bytes_max).await;
         let admin = match environment.threads {
             Threads::Own { .. } => {

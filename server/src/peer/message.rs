@@ -139,7 +139,7 @@ pub enum PeerRequest {
         /// The replicas that have missed the rows.
         missed: Vec<HostId>,
     },
-    /// Retired: the anti-entropy request of releases before 0.1.4. Retired requests are refused.
+    /// Retired: an anti-entropy request. Retired requests are refused.
     Exchange {
         /// The table id.
         table: u32,
@@ -187,7 +187,7 @@ pub enum PeerRequest {
         /// The trace's session id.
         session: Uuid,
     },
-    /// Copies the node's store into a new local directory, for a backup. Body: the copy request.
+    /// Retired: a backup in one step.
     Copy,
     /// Stores a logged batch, and replays it unless the sender soon reports it complete. Body: the
     /// batch.

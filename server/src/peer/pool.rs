@@ -48,11 +48,6 @@ pub trait Handshake: Send + Sync + 'static {
         None
     }
 
-    /// The network on which to probe a peer that does not name its release.
-    fn network(&self) -> Option<&dyn Network> {
-        None
-    }
-
     /// Starts to watch for a pause of this node, which ends its connections.
     fn watch_pauses(&self) -> PauseWatch {
         PauseWatch::default()

@@ -38,7 +38,7 @@ use tokio::time::{Instant, sleep_until};
 use self::timeouts::RoundTimer;
 use super::metadata_cache::MetadataCache;
 use crate::clock::{Clock, Random};
-use crate::cluster::{Cluster, Feature};
+use crate::cluster::Cluster;
 use crate::peer::{
     Call, CallError, CallFailure, Class, PeerAnswer, PeerRequest, Peers, Refusal, decode,
 };
@@ -342,16 +342,7 @@ impl Proposals {
 
     /// Forwards a change to the lowest live acceptor, unless that is this node.
     async fn forward(&self, named: &IdentifiedChange, deadline: Instant) -> Forwarded {
-        let feature = match &named.change {
-            MetadataChange::Replacement(_) | MetadataChange::SetAcceptors(_) => {
-                Some(Feature::Replacements)
-            }
-            // 0.1.4 would store a new kind of table in a format that ignores its kind.
-            change => change.may_grow_schema().then_some(Feature::Views),
-        };
-        let understands =
-            |to: &Member| feature.is_none_or(|it| self.cluster.supports(to.host, it) == Some(true));
-        let Some(to) = self.lowest_acceptor().filter(understands) else {
+        let Some(to) = self.lowest_acceptor() else {
             return Forwarded::Open { may_have_applied: false };
         };
         let call =
@@ -384,28 +375,6 @@ impl Proposals {
         if let Some(why) = self.cluster.outdated_obstacle(self.clock.now())
             && next.encode()[0] > current.encode()[0]
         {
-            return Err(ChangeError::Unsupported { why });
-        }
-        if next.needs_replacements_format()
-            && !current.needs_replacements_format()
-            && let Some(member) = self.cluster.member_without(next, Feature::Replacements)
-        {
-            let why = format!(
-                "the node at {} runs an earlier release or is down: upgrade and start all nodes \
-                 first",
-                member.internode
-            );
-            return Err(ChangeError::Unsupported { why });
-        }
-        if next.needs_views_format()
-            && !current.needs_views_format()
-            && let Some(member) = self.cluster.member_without(next, Feature::Views)
-        {
-            let why = format!(
-                "the node at {} runs an earlier release or is down: upgrade and start all nodes \
-                 before you create the first materialized view or compact table",
-                member.internode
-            );
             return Err(ChangeError::Unsupported { why });
         }
         Ok(())
@@ -442,8 +411,7 @@ impl Proposals {
                 if let Some(host) = author.filter(|host| current.member(*host).is_none()) {
                     return Err(ChangeDeclined::Refused(ChangeError::NoHost { host }));
                 }
-                let rule = self.cluster.claim_rule(&current);
-                let next = change.apply_within(&current, id, limits, rule)?;
+                let next = change.apply_within(&current, id, limits)?;
                 self.check_format(&current, &next)?;
                 Ok(next)
             }

@@ -23,9 +23,6 @@ const STALL_PAUSES: usize = 4;
 /// of conditional statements.
 const RECOVERY_SAMPLES: usize = 12;
 
-/// Gossip reaches all nodes within this many samples.
-const GOSSIP_SAMPLES: usize = 10;
-
 /// Runs until the task is dropped.
 pub async fn watch(replica: Arc<Replica>, cluster: Arc<Cluster>, faults: Faults) {
     // The end of the queue at each of the last samples, oldest first.
@@ -39,7 +36,7 @@ pub async fn watch(replica: Arc<Replica>, cluster: Arc<Cluster>, faults: Faults)
         ends.rotate_left(1);
         let is_full = replica.engine().room().is_err();
         history.add(is_full || is_stalled);
-        let is_sick = history.is_sick();
+        let is_sick = history.is_sick;
         match (cluster.has_sick_disk(cluster.me()), is_sick) {
             (false, true) => {
                 tracing::info!(is_full, is_stalled, "the disk is sick: other replicas take over");
@@ -48,31 +45,21 @@ pub async fn watch(replica: Arc<Replica>, cluster: Arc<Cluster>, faults: Faults)
             _ => {}
         }
         cluster.note_disk(cluster.me(), is_sick);
-        cluster.note_lasting_disk_fault(history.is_lasting());
         tokio::time::sleep(PAUSE).await;
     }
 }
 
-/// Counts the samples since the disk fell sick, and the good ones at their end.
+/// Whether the disk is sick, and how many good samples it has had in a row.
 #[derive(Default)]
 struct History {
-    sick: usize,
+    is_sick: bool,
     good: usize,
 }
 
 impl History {
     fn add(&mut self, is_bad: bool) {
         self.good = if is_bad { 0 } else { self.good + 1 };
-        let is_sick = is_bad || (self.is_sick() && self.good < RECOVERY_SAMPLES);
-        self.sick = if is_sick { self.sick + 1 } else { 0 };
-    }
-
-    fn is_sick(&self) -> bool {
-        self.sick > 0
-    }
-
-    fn is_lasting(&self) -> bool {
-        self.sick > GOSSIP_SAMPLES && self.good == 0
+        self.is_sick = is_bad || (self.is_sick && self.good < RECOVERY_SAMPLES);
     }
 }
 
@@ -83,14 +70,13 @@ mod tests {
     #[test]
     fn a_disk_falls_sick_at_once_and_recovers_slowly() {
         let mut history = History::default();
-        let mut after = |samples, is_bad| {
+        let mut is_sick_after = |samples, is_bad| {
             (0..samples).for_each(|_| history.add(is_bad));
-            (history.is_sick(), history.is_lasting())
+            history.is_sick
         };
-        assert_eq!(after(1, false), (false, false));
-        assert_eq!(after(1, true), (true, false));
-        assert_eq!(after(GOSSIP_SAMPLES, true), (true, true));
-        assert_eq!(after(RECOVERY_SAMPLES - 1, false), (true, false));
-        assert_eq!(after(1, false), (false, false));
+        assert!(!is_sick_after(1, false));
+        assert!(is_sick_after(1, true));
+        assert!(is_sick_after(RECOVERY_SAMPLES - 1, false));
+        assert!(!is_sick_after(1, false));
     }
 }

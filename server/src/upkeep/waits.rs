@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use schema::{MetadataChange, Snapshot};
 
-use crate::cluster::Feature;
 use crate::config::GcConfig;
 use crate::peer::Peers;
 use crate::register::Proposals;
@@ -44,9 +43,7 @@ pub async fn keep(peers: Peers, proposals: Arc<Proposals>, gc: GcConfig) {
 /// Only the first member proposes, so nodes with different settings do not undo each other's
 /// changes. Nothing is purged while a member is down, so no other needs to take over.
 fn may_propose(peers: &Peers, snapshot: &Snapshot) -> bool {
-    let (cluster, alive) = (&peers.cluster, peers.cluster.alive());
-    let is_ready =
-        |host| alive.contains(&host) && cluster.supports(host, Feature::TableWaits) == Some(true);
+    let alive = peers.cluster.alive();
     let mut hosts = snapshot.value.members.iter().map(|member| member.host);
-    hosts.next() == Some(cluster.me()) && hosts.all(is_ready)
+    hosts.next() == Some(peers.cluster.me()) && hosts.all(|host| alive.contains(&host))
 }

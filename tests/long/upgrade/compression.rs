@@ -1,24 +1,16 @@
-//! Messages to another data center are compressed only if both nodes run this release.
+//! Messages to another data center are compressed also between two releases, unless one node
+//! has turned that off.
 
 use anyhow::{Result, ensure};
 use harness::{Cluster, Consistency, place};
 
-use super::{FOURTH, PREVIOUS, cluster_of, released, restart_with};
+use super::{PREVIOUS, cluster_of, released, restart_with};
 
 const VALUE_BYTES: u64 = 900_000;
 
 #[test]
-fn two_data_centers_compress_once_both_have_left_the_fourth_release() -> Result<()> {
-    upgrade_two_data_centers(FOURTH)
-}
-
-#[test]
-fn two_data_centers_compress_once_both_have_left_the_previous_release() -> Result<()> {
-    upgrade_two_data_centers(PREVIOUS)
-}
-
-fn upgrade_two_data_centers(release: &str) -> Result<()> {
-    let (previous, _directory) = released(release)?;
+fn two_data_centers_compress_during_an_upgrade() -> Result<()> {
+    let (previous, _directory) = released(PREVIOUS)?;
     let builder = cluster_of(&previous).nodes(2).seeds(1).behind_proxies();
     let builder = builder.set("cluster.partitions=16");
     let mut cluster = builder.set_on(1, "node.datacenter=west").start()?;
@@ -33,8 +25,6 @@ fn upgrade_two_data_centers(release: &str) -> Result<()> {
         ])?;
     }
     restart_with(&mut cluster, 0, &place::binary()?)?;
-    assert_eq!(plain_values_sent(&cluster)?, 4);
-    restart_with(&mut cluster, 1, &place::binary()?)?;
     assert_eq!(plain_values_sent(&cluster)?, 0);
     cluster.node(1).set("internode.compression=none");
     restart_with(&mut cluster, 1, &place::binary()?)?;

@@ -9,7 +9,9 @@ use harness::cql::code::UNPREPARED;
 use harness::cql::{Batch, BatchStatement};
 use harness::{Client, Cluster, Consistency, Node, Reply, place, wait};
 
-use super::{FIRST, SECOND, THIRD, cluster_of, released, restart_with, start_and_wait};
+use super::{
+    FIFTH, FIRST, FOURTH, SECOND, THIRD, cluster_of, released, restart_with, start_and_wait,
+};
 
 /// The length of a comment that exceeds the limit of the schema.
 const OVERSIZED_BYTES: usize = 9 << 20;
@@ -27,6 +29,16 @@ fn a_cluster_of_the_second_release_is_upgraded() -> Result<()> {
 #[test]
 fn a_cluster_of_the_third_release_is_upgraded() -> Result<()> {
     upgrade_with_a_late_node(THIRD)
+}
+
+#[test]
+fn a_cluster_of_the_fourth_release_is_upgraded() -> Result<()> {
+    upgrade_with_a_late_node(FOURTH)
+}
+
+#[test]
+fn a_cluster_of_the_fifth_release_is_upgraded() -> Result<()> {
+    upgrade_with_a_late_node(FIFTH)
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Nodes of an earlier release and of this one serve, repair and back up together.
+//! Nodes of the previous release and of this one serve, repair and back up together.
 
 use std::path::Path;
 use std::process::Command;
@@ -8,23 +8,14 @@ use harness::changes::Consumer;
 use harness::cluster::{READY_LIMIT, settle};
 use harness::{Cluster, Consistency, admin, place, wait};
 
-use super::{FOURTH, PREVIOUS, cluster_of, released, restart_with, start_and_wait};
+use super::{PREVIOUS, cluster_of, released, start_and_wait};
 
 const QUEUE: &str =
     "CREATE TABLE app.queue (k int, c int, PRIMARY KEY (k, c)) WITH conflict = 'lww'";
 
 #[test]
-fn every_kind_of_request_works_beside_the_fourth_release() -> Result<()> {
-    coordinate_beside(FOURTH)
-}
-
-#[test]
 fn every_kind_of_request_works_beside_the_previous_release() -> Result<()> {
-    coordinate_beside(PREVIOUS)
-}
-
-fn coordinate_beside(release: &str) -> Result<()> {
-    let (previous, _directory) = released(release)?;
+    let (previous, _directory) = released(PREVIOUS)?;
     let mut cluster = cluster_of(&previous).start()?;
     cluster.wait_alive()?;
     let tables = [
@@ -58,38 +49,8 @@ fn coordinate_beside(release: &str) -> Result<()> {
 }
 
 #[test]
-fn the_first_view_needs_the_new_release_on_every_node() -> Result<()> {
-    let (previous, _directory) = released(FOURTH)?;
-    let mut cluster = cluster_of(&previous).start()?;
-    cluster.wait_alive()?;
-    cluster.define_app(3, &[QUEUE])?;
-    cluster.node(0).client()?.run("INSERT INTO app.queue (k, c) VALUES (1, 2)")?;
-    let view = "CREATE MATERIALIZED VIEW app.by_c AS SELECT * FROM queue \
-                WHERE k IS NOT NULL AND c IS NOT NULL PRIMARY KEY (c, k)";
-    for upgraded in 0..3 {
-        for node in &cluster.nodes()[..upgraded] {
-            for text in [view, "CREATE TABLE app.c (k int PRIMARY KEY, v int) WITH COMPACT STORAGE"]
-            {
-                let reply = format!("{:?}", node.client()?.query(text)?);
-                ensure!(reply.contains("runs an earlier release"), "{reply}");
-            }
-        }
-        cluster.node(upgraded).stop()?;
-        cluster.node(upgraded).replace_program(place::binary()?);
-        start_and_wait(&mut cluster, upgraded)?;
-    }
-    // The other nodes learn of the last upgrade in the next round of gossip.
-    wait::until("the view", READY_LIMIT, || match cluster.define(&[view]) {
-        Err(error) if error.to_string().contains("runs an earlier release") => Ok(None),
-        defined => defined.map(Some),
-    })?;
-    assert_eq!(cluster.node(0).client()?.rows("SELECT * FROM app.by_c")?.shown()?, ["2 | 1"]);
-    cluster.finish()
-}
-
-#[test]
 fn either_release_takes_and_reads_a_backup() -> Result<()> {
-    let (previous, directory) = released(FOURTH)?;
+    let (previous, directory) = released(PREVIOUS)?;
     let cluster = one_of_each(&previous)?;
     cluster.define_app(1, &["CREATE TABLE app.t (k int PRIMARY KEY)"])?;
     let mut client = cluster.nodes()[0].client()?;
@@ -103,20 +64,17 @@ fn either_release_takes_and_reads_a_backup() -> Result<()> {
             ensure!(read.stdout.trim_end().ends_with(" 30"), "{}: {read:?}", program.display());
         }
         cluster.command(coordinator, &["backup", "--to", &format!("file://{folder}-store")])?;
-        // Release 0.1.4 must not upload in plain text what was to be encrypted.
-        let (key, url) = (format!("{folder}.key"), format!("file://{folder}-secret"));
+        let key = format!("{folder}.key");
         std::fs::write(&key, [7; 32])?;
-        let words = ["backup", "--to", &url, "--key-file", &key];
-        let refused = harness::commands::run_on(cluster.addresses()[coordinator], &words)?;
-        ensure!(refused.stderr.contains("cannot encrypt backups"), "{refused:?}");
-        ensure!(!Path::new(&format!("{folder}-secret/nodes")).exists());
+        let url = format!("file://{folder}-secret");
+        cluster.command(coordinator, &["backup", "--to", &url, "--key-file", &key])?;
     }
     cluster.finish()
 }
 
 #[test]
 fn either_release_repairs_differences_in_both_directions() -> Result<()> {
-    let (previous, _directory) = released(FOURTH)?;
+    let (previous, _directory) = released(PREVIOUS)?;
     let mut cluster = one_of_each(&previous)?;
     cluster.define_app(2, &[QUEUE])?;
     // The rows make a Merkle tree of several levels, in which only a few leaves will differ.
@@ -142,30 +100,6 @@ fn either_release_repairs_differences_in_both_directions() -> Result<()> {
     }
     let count = cluster.node(0).client()?.rows("SELECT count(*) FROM app.queue WHERE k = 0")?;
     assert_eq!(count.shown()?, ["2004"]);
-    cluster.finish()
-}
-
-#[test]
-fn gc_grace_seconds_takes_effect_when_the_last_node_is_upgraded() -> Result<()> {
-    let (previous, _directory) = released(FOURTH)?;
-    let mut cluster = cluster_of(&previous).nodes(2).start()?;
-    cluster.define(&[
-        "CREATE KEYSPACE app WITH replication = \
-         {'class': 'SimpleStrategy', 'replication_factor': 2}",
-        &format!("{QUEUE} AND gc_grace_seconds = 0"),
-    ])?;
-    let delete = "DELETE FROM app.queue WHERE k = 1 AND c = 1";
-    cluster.node(0).client()?.run_at(delete, Consistency::All)?;
-    for node in 0..2 {
-        assert_eq!(cluster.total("starling_purged_rows_total")?, 0);
-        cluster.node(node).set("gc.age_min=4s");
-        restart_with(&mut cluster, node, &place::binary()?)?;
-        if node == 0 {
-            // Release 0.1.4 could not start with a wait in the metadata.
-            restart_with(&mut cluster, 1, &previous)?;
-        }
-    }
-    cluster.wait_total("starling_purged_rows_total", 2..)?;
     cluster.finish()
 }
 

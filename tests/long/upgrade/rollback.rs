@@ -6,14 +6,14 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use harness::{log, place};
 
-use super::{FOURTH, cluster_of, released, restart_with, start_and_wait};
+use super::{PREVIOUS, cluster_of, released, restart_with, start_and_wait};
 
 /// Nodes announce a higher write time bound about every two seconds.
 const LOST_TIME: Duration = Duration::from_secs(7);
 
 #[test]
 fn each_release_is_a_witness_of_the_other() -> Result<()> {
-    let ((old, _directory), new) = (released(FOURTH)?, place::binary()?);
+    let ((old, _directory), new) = (released(PREVIOUS)?, place::binary()?);
     let mut cluster = cluster_of(&old).nodes(2).listed(&[log::ROLLED_BACK]).start()?;
     for (round, [witness, victim]) in [[&old, &new], [&new, &old]].into_iter().enumerate() {
         restart_with(&mut cluster, 0, witness)?;

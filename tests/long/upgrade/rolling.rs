@@ -4,14 +4,14 @@ use anyhow::{Result, ensure};
 use harness::cluster::READY_LIMIT;
 use harness::{Cluster, admin, place, wait};
 
-use super::{FOURTH, PREVIOUS, THIRD, WAY_OUT, cluster_of, released, restart_with};
+use super::{FIFTH, PREVIOUS, WAY_OUT, cluster_of, released, restart_with};
 use crate::growth::application::{Application, DEFINITIONS};
 use crate::restarts::{TABLES, write_rows};
 
-/// The join streams rows from the fourth release to this one, and the leave streams them back.
+/// The join streams rows from the previous release to this one, and the leave streams them back.
 #[test]
-fn a_cluster_of_the_fourth_release_grows_and_shrinks_during_its_upgrade() -> Result<()> {
-    let (previous, _directory) = released(FOURTH)?;
+fn a_cluster_of_the_previous_release_grows_and_shrinks_during_its_upgrade() -> Result<()> {
+    let (previous, _directory) = released(PREVIOUS)?;
     let current = place::binary()?;
     let builder = Cluster::builder("upgrade-rolling").nodes(4).program(&previous);
     let mut cluster = builder.set("cluster.nodes_min=3").build()?;
@@ -31,23 +31,10 @@ fn a_cluster_of_the_fourth_release_grows_and_shrinks_during_its_upgrade() -> Res
     })
 }
 
-/// All three releases run side by side after the first restart.
 #[test]
-fn an_unfinished_upgrade_to_the_previous_release_continues_to_this_one() -> Result<()> {
-    let (fourth, _directory) = released(FOURTH)?;
+fn an_older_cluster_is_refused_and_then_upgraded_through_the_previous_release() -> Result<()> {
+    let (older, _directory) = released(FIFTH)?;
     let (previous, _directory) = released(PREVIOUS)?;
-    let current = place::binary()?;
-    let builder = Cluster::builder("upgrade-unfinished").program(&previous);
-    let mut cluster = builder.build()?;
-    cluster.node(1).replace_program(fourth);
-    cluster.bring_up_all()?;
-    under_load(cluster, |cluster| (0..3).try_for_each(|node| restart_with(cluster, node, &current)))
-}
-
-#[test]
-fn an_older_cluster_is_refused_and_then_upgraded_through_the_fourth_release() -> Result<()> {
-    let (older, _directory) = released(THIRD)?;
-    let (previous, _directory) = released(FOURTH)?;
     let current = place::binary()?;
     let builder = Cluster::builder("upgrade-through").program(&older).listed(&[WAY_OUT]);
     under_load(builder.start()?, |cluster| {
@@ -59,6 +46,7 @@ fn an_older_cluster_is_refused_and_then_upgraded_through_the_fourth_release() ->
             let (status, reason) = admin::readiness(nodes[0])?;
             let is_named = |node| reason.contains(&format!("{node}:{}", place::INTERNODE_PORT));
             ensure!(status == 503 && reason.contains(WAY_OUT), "{status} {reason}");
+            ensure!(reason.contains("Take no backup"), "{reason}");
             ensure!(nodes[1..].iter().any(is_named), "{reason}");
             Ok(())
         })?;
@@ -73,7 +61,7 @@ fn an_older_cluster_is_refused_and_then_upgraded_through_the_fourth_release() ->
 /// Node 1 is upgraded first, so that node 0 has a notary when it goes back.
 #[test]
 fn a_node_goes_back_and_forth_and_keeps_its_store_its_rows_and_its_receipts() -> Result<()> {
-    let (previous, _directory) = released(FOURTH)?;
+    let (previous, _directory) = released(PREVIOUS)?;
     let current = place::binary()?;
     let mut cluster = cluster_of(&previous).nodes(3).start()?;
     cluster.define_app(3, TABLES)?;

@@ -11,16 +11,16 @@ use scylla::client::session_builder::SessionBuilder;
 use security::Secret;
 use serde_json::Value;
 
-use super::{FOURTH, PREVIOUS, THIRD, WAY_OUT, cluster_of, released, restart_with};
+use super::{FOURTH, PREVIOUS, WAY_OUT, cluster_of, released, restart_with};
 use crate::growth::application::{Application, DEFINITIONS};
 
 /// A node closes the connections under a removed secret after three seconds.
 const REVOKED_AFTER: Duration = Duration::from_secs(5);
 
 #[test]
-fn over_tls_an_older_release_is_refused_and_the_fourth_one_is_accepted() -> Result<()> {
-    let (older, _directory) = released(THIRD)?;
-    let (previous, _directory) = released(FOURTH)?;
+fn over_tls_an_older_release_is_refused_and_the_previous_one_is_accepted() -> Result<()> {
+    let (older, _directory) = released(FOURTH)?;
+    let (previous, _directory) = released(PREVIOUS)?;
     let builder = cluster_of(&older).nodes(2).secured().listed(&[WAY_OUT]);
     let mut cluster = builder.start_app(&["CREATE TABLE app.t (k int PRIMARY KEY)"])?;
     cluster.node(0).stop()?;

@@ -1,11 +1,8 @@
 //! Computes `context()`: a row's version vector, and the live siblings that are not returned.
 //!
 //! Invariant: a write with the context replaces exactly the versions that were returned or
-//! aggregated, or else the read has a warning. There are two such warnings:
-//!
-//! - The statement asks for just the newest versions of a row. Its context covers the older ones,
-//!   which would otherwise never be replaced.
-//! - A member runs a release that cannot spare siblings.
+//! aggregated, or else the read has a warning. That is so if the statement asks for just the newest
+//! versions of a row. Its context covers the older ones, which would otherwise never be replaced.
 //!
 //! If static columns are selected, a regular row's context is paired with that of its static row.
 
@@ -21,8 +18,6 @@ use crate::seal::{Purpose, pair, seal};
 // The shell recognizes these warnings by their first word.
 const NEWEST_WARNING: &str = "context() also covers older siblings that the limit left out, and a \
     write with it replaces them: read without the limit to see them";
-const UPGRADE_WARNING: &str = "context() also covers siblings that were not returned, and a write \
-    with it replaces them: read the whole row by its primary key until all nodes are upgraded";
 
 impl ResultFormat {
     /// The warning for an aggregate of several versions of one row.
@@ -126,10 +121,7 @@ impl ResultFormat {
 
     /// Returns why the context of that many result rows spares no sibling, as a warning.
     fn reason_to_cover_all(&self, returned: usize) -> Option<&'static str> {
-        if self.newest == Some(returned) {
-            return Some(NEWEST_WARNING);
-        }
-        (!self.spares_unread).then_some(UPGRADE_WARNING)
+        (self.newest == Some(returned)).then_some(NEWEST_WARNING)
     }
 
     fn spared(&self, key: &RowKey, row: &RowCopy, returned: &[Version]) -> Vec<Dot> {
@@ -158,8 +150,7 @@ impl ResultFormat {
         let older = self.versions(true, &row).skip(1).filter_map(View::sibling);
         let spared: Vec<_> = older.map(|version| version.dot).collect();
         let vector = row.as_siblings().map_or(&unwritten, |row| row.vector());
-        (self.spares_unread || spared.is_empty())
-            .then(|| self.sealed(&key.partition().static_row(), vector, &spared))
+        Some(self.sealed(&key.partition().static_row(), vector, &spared))
     }
 
     fn sealed(&self, key: &RowKey, vector: &VersionVector, spared: &[Dot]) -> Vec<u8> {

@@ -26,7 +26,6 @@ use crate::writers::Writers;
 pub(crate) struct FormatInputs {
     /// The key that seals causal contexts.
     pub(super) secret: Secret,
-    pub(super) spares_unread: bool,
     pub(super) wall_us: i64,
     pub(super) operation: u64,
     pub(super) statement_bytes_max: usize,
@@ -36,7 +35,6 @@ impl FormatInputs {
     pub(crate) fn of(request: &BindContext<'_>) -> Self {
         Self {
             secret: request.snapshot.value.secrets.current.clone(),
-            spares_unread: request.spares_unread,
             wall_us: request.wall_us,
             operation: request.operation,
             statement_bytes_max: request.limits.statement_bytes_max,

@@ -119,7 +119,6 @@ impl SelectPushdown {
         // Nothing is sealed, and no function is called.
         let inputs = FormatInputs {
             secret: Secret { id: 0, key: [0; 32] },
-            spares_unread: true,
             wall_us: request.now_us,
             operation: 0,
             statement_bytes_max: request.row_bytes_max,

@@ -7,7 +7,6 @@ use std::sync::Arc;
 
 use super::{Access, AccessError, Actor, Permission, Resource, Rights, RoleChange, Stage};
 use crate::change::{ChangeError, MetadataChange};
-use crate::moves::ClaimRule;
 use crate::value::ClusterMetadata;
 
 impl MetadataChange {
@@ -98,11 +97,10 @@ pub(crate) fn apply_as(
     actor: &Actor,
     change: &MetadataChange,
     next: &mut ClusterMetadata,
-    rule: ClaimRule,
 ) -> Result<(), ChangeError> {
     change.authorize(&Rights::of(&next.access, actor)?, &next.access)?;
     let created = change.created().filter(|it| !next.access.has_resource(&next.schema, it));
-    change.change(next, rule)?;
+    change.change(next)?;
     if let (Some(resource), Some(creator)) = (created, actor.role()) {
         let access = Arc::make_mut(&mut next.access);
         match access.set_grant(&next.schema, creator, &resource, |_| resource.applicable()) {

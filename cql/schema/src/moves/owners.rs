@@ -2,32 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ring::{HostId, Node, RingChange};
+use ring::{HostId, RingChange};
 
 use crate::layout::{DatacenterOwners, PartitionState};
 use crate::value::{ClusterMetadata, Member};
 
-/// What a change of members balances. The two differ only in a data center with several racks.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ClaimRule {
-    /// The ring partitions of each node, as releases up to 0.1.5 do.
-    Partitions,
-    /// The replicas of each node.
-    Replicas,
-}
-
-impl ClaimRule {
-    pub(super) fn claim(self, change: &RingChange, weight: impl Fn(HostId) -> u16) -> Vec<HostId> {
-        let hosts = match self {
-            Self::Partitions => {
-                let staying = change.nodes.iter().filter(|node| weight(node.host) > 0);
-                let staying: Vec<Node> = staying.cloned().collect();
-                ring::claim_by_weight(&staying, weight, change.current, change.factor)
-            }
-            Self::Replicas => ring::claim_replicas(change, weight),
-        };
-        hosts.expect("the nodes are distinct, and one of them stays")
-    }
+/// Returns the owners after `change`. A member that leaves has a weight of 0.
+pub(super) fn claim_ring(change: &RingChange, weight: impl Fn(HostId) -> u16) -> Vec<HostId> {
+    ring::claim_replicas(change, weight).expect("the nodes are distinct, and one of them stays")
 }
 
 /// Computes the owners after a change to the member `changed` of `datacenter`. Other data centers
@@ -37,7 +19,6 @@ pub(super) fn owners(
     next: &ClusterMetadata,
     datacenter: &str,
     changed: HostId,
-    rule: ClaimRule,
 ) -> Vec<DatacenterOwners> {
     let goal = next.layouts.last().expect("there is always a goal layout");
     let mut staying: BTreeMap<&str, BTreeSet<HostId>> = BTreeMap::new();
@@ -50,20 +31,15 @@ pub(super) fn owners(
         if let Some(hosts) = staying.remove(name) {
             // A node may change its data center before any rows exist.
             let is_changed = name == datacenter || !known.hosts.iter().all(|it| hosts.contains(it));
-            owners.push(if is_changed { claim(next, name, changed, rule) } else { known.clone() });
+            owners.push(if is_changed { claim(next, name, changed) } else { known.clone() });
         }
     }
-    owners.extend(staying.into_keys().map(|name| claim(next, name, changed, rule)));
+    owners.extend(staying.into_keys().map(|name| claim(next, name, changed)));
     owners
 }
 
 /// Assigns a data center's ring partitions to its staying members.
-fn claim(
-    next: &ClusterMetadata,
-    datacenter: &str,
-    changed: HostId,
-    rule: ClaimRule,
-) -> DatacenterOwners {
+fn claim(next: &ClusterMetadata, datacenter: &str, changed: HostId) -> DatacenterOwners {
     let is_in = |host| next.member(host).is_some_and(|member| member.datacenter == datacenter);
     let owners_in = |layout_of: &dyn Fn(&PartitionState) -> u8| -> Vec<Option<HostId>> {
         let states = next.partition_states.iter();
@@ -80,6 +56,6 @@ fn claim(
         has_data: !next.schema.keyspaces.is_empty(),
         factor: next.claim_spread as usize,
     };
-    let hosts = rule.claim(&change, |host| if next.stays(host) { next.weight_of(host) } else { 0 });
+    let hosts = claim_ring(&change, |host| if next.stays(host) { next.weight_of(host) } else { 0 });
     DatacenterOwners { datacenter: Some(datacenter.to_owned()), hosts }
 }

@@ -5,8 +5,8 @@ use ring::register::ChangeId;
 use super::*;
 use crate::testing::{after, create_keyspace, create_table, drop_table, formed, member};
 use crate::{
-    Alteration, ChangeDeclined, ChangeError, ClaimRule, ClusterMetadata, ColumnKind,
-    MetadataChange, TableOptions, TableSpec, TypeAlteration,
+    Alteration, ChangeDeclined, ChangeError, ClusterMetadata, ColumnKind, MetadataChange,
+    TableOptions, TableSpec, TypeAlteration,
 };
 
 const MIB: usize = 1 << 20;
@@ -111,9 +111,7 @@ fn ten_thousand_tables_of_ten_columns_take_less_than_half_of_the_limit() {
 #[test]
 fn metadata_over_the_limits_can_do_everything_but_grow() {
     let restored = commented("t", 15 * MIB);
-    let value = restored
-        .apply_within(&empty(), ChangeId(1), SchemaLimits::RESTORE, ClaimRule::Replicas)
-        .unwrap();
+    let value = restored.apply_within(&empty(), ChangeId(1), SchemaLimits::RESTORE).unwrap();
     let (keyspace, name) = ("app".to_owned(), "t".to_owned());
     let comment = |bytes| {
         let options = TableOptions { comment: Some("y".repeat(bytes)), ..TableOptions::default() };

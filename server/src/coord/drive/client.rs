@@ -13,7 +13,6 @@ use tokio::time::Instant;
 
 use super::Coordinator;
 use super::replica_error::ReplicaError;
-use crate::cluster::Feature;
 use crate::coord::placement::drive::replica_plan::{PlanEpoch, ReplicaPlan, Span};
 use crate::coord::range::drive::page_codec::{
     PageForm, local_response, page_request, parse_response, range_request,
@@ -126,7 +125,7 @@ impl ReplicaClient<'_> {
     /// Returns each with its index in `reads`, which are sorted by key.
     ///
     /// # Errors
-    /// As [`ReplicaClient::row`]. Several rows are over the limit of a node that lacks the request.
+    /// As [`ReplicaClient::row`].
     pub(in crate::coord) async fn newer_rows(
         &self,
         reads: &[RowRead],
@@ -137,7 +136,7 @@ impl ReplicaClient<'_> {
             let list = self.read_here(replica, move |reader| reader.newer_rows(&known)).await?;
             self.coordinator.check_local_epoch(self.plan.plan_epoch())?;
             list.map_err(|_| ReplicaError::Failed)?
-        } else if self.coordinator.cluster.supports(self.host, Feature::NewerRows) == Some(true) {
+        } else {
             let rows = u32::try_from(reads.len()).expect("a request has few rows");
             let request = PeerRequest::ReadNewer { rows, as_stand_in };
             match self.ask(request, Body::from_iter([known])).await {
@@ -147,14 +146,6 @@ impl ReplicaClient<'_> {
                 }
                 other => return Err(self.error_of(other)),
             }
-        } else {
-            let [read] = reads else { return Err(ReplicaError::OverLimit { bytes: usize::MAX }) };
-            let row = Box::pin(self.row(read.table.conflict, &read.key, as_stand_in)).await?;
-            return Ok(row
-                .and_then(RowCopy::into_siblings)
-                .map(|it| (0, it))
-                .into_iter()
-                .collect());
         };
         let decode = |entry: Option<(&[u8], &[u8])>| {
             let (key, row) = entry?;

@@ -276,7 +276,7 @@ impl Restarted {
         let placed = |(key, body)| (Arc::clone(&self.table), RowKey::read(key).unwrap(), body);
         let changes = rows.into_iter().map(placed).collect();
         let limits = SiblingLimits::default();
-        self.coordinator.write_forwarded(host(2), changes, Consistency::One, wait, limits).await
+        self.coordinator.write_forwarded(changes, Consistency::One, wait, limits).await
     }
 
     /// How many writes were forwarded to each peer.

@@ -110,7 +110,6 @@ impl PeerHandler {
     /// Coordinates a write that another node has forwarded.
     pub(super) async fn write(
         &self,
-        sender: HostId,
         body: Bytes,
         level: Consistency,
         as_stand_in: bool,
@@ -127,8 +126,7 @@ impl PeerHandler {
         // A refusal makes the sender repeat the write, also in the tables that were not truncated.
         let would_count_twice =
             table_epochs.len() > 1 && changes.iter().any(|(it, ..)| it.conflict.has_counters());
-        let written =
-            coordinator.write_forwarded(sender, changes, level, wait, self.limits).await?;
+        let written = coordinator.write_forwarded(changes, level, wait, self.limits).await?;
         if !would_count_twice {
             still_current(&self.cluster, &table_epochs)?;
         }

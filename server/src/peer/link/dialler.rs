@@ -96,13 +96,7 @@ impl Dialler {
         let (mut connection, body) = timeout(limit, self.shake_hands())
             .await
             .map_err(|_| "timed out connecting to the peer")??;
-        // Each of the two probes can take as long as the handshake.
-        let checked = release::check(self.local.as_ref(), self.address, &connection.peer, &body);
-        timeout(limit * 2, checked)
-            .await
-            .ok()
-            .flatten()
-            .ok_or("could not check the peer's release")??;
+        release::check(self.local.as_ref(), &connection.peer, &body)?;
         let Connection { frames, writer, peer, .. } = &mut connection;
         self.local.met(peer);
         let exchange = places::exchange(self.local.as_ref(), (peer, &body), frames, writer);

@@ -25,9 +25,6 @@ use crate::peer::{places, release};
 /// How long a handshake may take.
 const HANDSHAKE_MAX: Duration = Duration::from_secs(5);
 
-/// How long the probe of the peer's release may delay a handshake.
-const PROBE_MAX: Duration = Duration::from_millis(100);
-
 /// The maximum number of incoming connections.
 const CONNECTIONS_MAX: usize = 4_096;
 
@@ -153,21 +150,15 @@ async fn welcome(
         }
         Ok(_) | Err(_) => return None,
     };
-    let mut mine = local.hello(theirs.class);
+    let mine = local.hello(theirs.class);
     if let Err(why) = check_welcome(&mine, &theirs) {
         local.refused(theirs.internode, &why);
         write_head(&mut writer, &Head::Unwelcome(why)).await.ok()?;
         return None;
     }
-    match timeout(PROBE_MAX, release::check(local, theirs.internode, &theirs, &body)).await {
-        Ok(Some(Ok(()))) => {}
-        Ok(Some(Err(why))) => {
-            write_head(&mut writer, &Head::Unwelcome(why)).await.ok()?;
-            return None;
-        }
-        // The link may be slow or one-way. 0.1.4 ignores the class of a response, and earlier
-        // releases cannot decode this one.
-        Ok(None) | Err(_) => mine.class = Class::LargeRows,
+    if let Err(why) = release::check(local, &theirs, &body) {
+        write_head(&mut writer, &Head::Unwelcome(why)).await.ok()?;
+        return None;
     }
     release::write_hello(&mut writer, local, mine).await.ok()?;
     local.met(&theirs);

@@ -17,7 +17,6 @@ use ring::HostId;
 use super::AntiEntropy;
 use super::answer::take_turns;
 use super::session::{Session, SessionFailure, SessionOutcome};
-use crate::cluster::Feature;
 use crate::faults::Fault;
 use crate::peer::{Refusal, RowList};
 use crate::replica::Piece;
@@ -156,11 +155,9 @@ impl Session<'_> {
         if self.mode == Mode::Pull && piece.is_empty() {
             return Ok(None);
         }
-        let (span, digest, rows) = (piece.span.clone(), piece.digest(), piece.len());
-        let request = match self.service.cluster.supports(self.peer, Feature::PieceTrees) {
-            Some(true) => Request::Tree { span, digest, rows },
-            _ => Request::Digests(vec![span]),
-        };
+        let digest = piece.digest();
+        let rows = piece.len();
+        let request = Request::Tree { span: piece.span.clone(), digest, rows };
         let (reply, position) = self.ask(request).await?;
         let found = match reply {
             Reply::Digests(theirs) => match theirs[..] {

@@ -25,7 +25,6 @@ use schema::{
 use super::session::SessionFailure;
 use super::*;
 use crate::clock::SystemClock;
-use crate::cluster::Feature;
 use crate::fixture::{
     bind_listener, cell_bytes, cluster_of, create_table_with, metadata_of, open_counting, peers_of,
     running_replica,
@@ -132,9 +131,6 @@ fn born(unborn: PendingNode, value: &ClusterMetadata) -> Node {
     let store_identity = commits.store_identity();
     let cluster = cluster_of(store_identity.host, value.clone());
     cluster.set_alive(value.members.iter().map(|member| member.host).collect());
-    for member in &value.members {
-        cluster.note_features(member.host, [Feature::PieceTrees].into_iter().collect());
-    }
     let clock: Arc<dyn Clock> = Arc::new(SystemClock);
     let local = Arc::new(FixedHello(store_identity.host, store_identity.store, address));
     let peers = peers_of(&cluster, store_identity.store, address);

@@ -14,7 +14,6 @@ use ring::HostId;
 use tokio::time::{Instant, sleep};
 
 use super::AntiEntropy;
-use crate::cluster::Feature;
 use crate::peer::{Call, Class, PeerAnswer, PeerRequest, TurnRequest};
 
 /// A sender loses its turn if it has not asked again within this time.
@@ -83,8 +82,7 @@ impl AntiEntropy {
 
     /// Returns `false` only if the peer has responded that this node must wait.
     pub(in crate::upkeep) async fn ask_turn(&self, peer: HostId, request: TurnRequest) -> bool {
-        let has_turns = self.cluster.supports(peer, Feature::Turns) == Some(true);
-        let Some(snapshot) = self.cluster.snapshot().filter(|_| has_turns) else { return true };
+        let Some(snapshot) = self.cluster.snapshot() else { return true };
         let call = Call::postcard(PeerRequest::Turn(request), &(), PeerAnswer::Applied);
         let call = call.on(Class::Control).at_epoch(0);
         self.peers.call_live(&snapshot, peer, &call, RENEW_PAUSE).await.unwrap_or(true)

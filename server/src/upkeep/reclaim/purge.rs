@@ -40,7 +40,6 @@ use ring::{HostId, PartitionId};
 use schema::{KeyRange, Snapshot, TableEpoch, TableId};
 
 use super::schedule::ReclaimerParts;
-use crate::cluster::Feature;
 use crate::durations::signed_micros;
 use crate::faults::Fault;
 use crate::peer::{Call, PeerAnswer, PeerRequest, RowList, encode};
@@ -210,12 +209,9 @@ impl PurgeTask<'_> {
         new: &'r [DeadRows],
         ripe: &'r [DeadRows],
     ) -> Result<(Vec<Held<'r>>, Vec<Held<'r>>), Blocked> {
-        let ReclaimerParts { cluster, replica, .. } = self.parts;
-        let are_known =
-            self.others.iter().all(|it| cluster.supports(*it, Feature::Stretches) == Some(true));
         let mut all = Vec::new();
         for dead in new.iter().chain(ripe) {
-            let is_long = are_known && dead.rows().len() >= replica.long_stretch_rows();
+            let is_long = dead.rows().len() >= self.parts.replica.long_stretch_rows();
             all.push(Held { rows: dead.rows(), stretch: is_long.then(|| dead.stretch()) });
         }
         let mut missing = BTreeSet::new();

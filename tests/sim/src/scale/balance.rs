@@ -7,9 +7,7 @@ use anyhow::{Result, anyhow, ensure};
 use ring::register::{CHANGES_MAX, ChangeId};
 use ring::{RingChange, StoreId, Strategy};
 use schema::testing::{after, founded, host, keyspace};
-use schema::{
-    ClaimRule, ClusterMetadata, Member, MetadataChange, PartitionState, SchemaLimits, Snapshot,
-};
+use schema::{ClusterMetadata, Member, MetadataChange, PartitionState, Snapshot};
 use server::clock::{Random, cpu_time};
 
 use super::address;
@@ -80,7 +78,7 @@ fn measure(nodes: u16, racks: u16, partitions: u32) -> Result<String> {
 
 fn join(value: &ClusterMetadata, member: &Member) -> Result<ClusterMetadata> {
     MetadataChange::Join(member.clone())
-        .apply_within(value, ChangeId(member.store.0), SchemaLimits::STATEMENT, ClaimRule::Replicas)
+        .apply(value, ChangeId(member.store.0))
         .map_err(|declined| anyhow!("the join was declined: {declined:?}"))
 }
 

@@ -5,8 +5,8 @@ use ring::StoreId;
 use schema::{IndexClass, IndexTarget, ReplicaMutation, RowCopy, Similarity};
 
 use super::{FirstEpoch, Indexed, PLAIN, SEARCHING, Server};
+use crate::Plan;
 use crate::fixture::{changes_of, hex, shown};
-use crate::{BindContext, Plan};
 
 const DELETE: &str = "DELETE FROM x USING CONTEXT ? WHERE k = 1 AND c = 1";
 
@@ -48,9 +48,9 @@ fn clustered() -> Indexed {
 impl Indexed {
     /// Executes a SELECT that begins with `k, context()`. Returns the context of the result rows
     /// with `k = 1`, and whether there is a warning about it.
-    fn context(&self, text: &str, spares_unread: bool) -> (String, bool) {
+    fn context(&self, text: &str) -> (String, bool) {
         let is_about_context = |warning: &str| warning.starts_with("context()");
-        let request = BindContext { spares_unread, ..self.fixture.request() };
+        let request = self.fixture.request();
         let (result, is_warned) = match self.fixture.plan_of(text, &[], &request) {
             Ok(Plan::ReadRow(plan)) => {
                 let (answer, key, row) = (&plan.answer, &plan.key, &self.rows[plan.key.as_bytes()]);
@@ -94,32 +94,26 @@ impl Indexed {
 fn a_write_replaces_exactly_the_siblings_that_were_returned() {
     for (clauses, left) in PARTIAL {
         let table = clustered();
-        let (context, is_warned) =
-            table.context(&format!("SELECT k, context() FROM x {clauses}"), true);
+        let (context, is_warned) = table.context(&format!("SELECT k, context() FROM x {clauses}"));
         assert!(!is_warned, "{clauses}");
         assert_eq!(table.left_by(DELETE, &context, "n"), *left, "{clauses}");
     }
 }
 
 #[test]
-fn during_an_upgrade_a_partial_read_warns_and_has_the_whole_context() {
+fn a_filter_or_a_limit_that_leaves_out_no_sibling_has_the_whole_context() {
     let table = clustered();
-    let read =
-        |clauses, spares| table.context(&format!("SELECT k, context() FROM x {clauses}"), spares);
-    let (whole, _) = read("", true);
+    let read = |clauses| table.context(&format!("SELECT k, context() FROM x {clauses}"));
+    let (whole, _) = read("");
     for clauses in ["WHERE n > 0", "WHERE k = 1 AND c = 1 LIMIT 3", "WHERE k = 1 LIMIT 3"] {
-        assert_eq!(read(clauses, true), (whole.clone(), false), "{clauses}");
-        assert_eq!(read(clauses, false), (whole.clone(), false), "{clauses}");
-    }
-    for (clauses, _) in PARTIAL {
-        assert_eq!(read(clauses, false), (whole.clone(), true), "{clauses}");
+        assert_eq!(read(clauses), (whole.clone(), false), "{clauses}");
     }
 }
 
 #[test]
 fn a_read_of_the_newest_sibling_warns_that_it_covers_all() {
     let table = table("s int, PRIMARY KEY (k)");
-    let read = |clauses| table.context(&format!("SELECT k, context() FROM x {clauses}"), true);
+    let read = |clauses| table.context(&format!("SELECT k, context() FROM x {clauses}"));
     let (whole, _) = read("");
     for clauses in ["WHERE k = 1 LIMIT 1", "PER PARTITION LIMIT 2"] {
         assert_eq!(read(clauses), (whole.clone(), true), "{clauses}");
@@ -136,8 +130,7 @@ fn aggregated_siblings_count_as_returned() {
     for clauses in ["", "AND c = 1", "GROUP BY k"] {
         let table = clustered();
         let select = format!("SELECT k, context(), sum(n) FROM x WHERE k = 1 AND n < 3 {clauses}");
-        assert!(table.context(&select, false).1, "{select}");
-        let (context, _) = table.context(&select, true);
+        let (context, _) = table.context(&select);
         assert_eq!(table.left_by(DELETE, &context, "n"), "3", "{select}");
     }
 }
@@ -154,7 +147,7 @@ fn static_siblings_that_were_not_returned_stay() {
         ("k, context(), s FROM x WHERE k IN (1, 2) ORDER BY c LIMIT 2", beside, "2 1"),
     ] {
         let table = clustered();
-        let (context, _) = table.context(&format!("SELECT {select}"), true);
+        let (context, _) = table.context(&format!("SELECT {select}"));
         assert_eq!(table.left_by(write, &context, "DISTINCT s"), left, "{select}");
     }
 }

@@ -1,18 +1,13 @@
-//! Changes of members in three racks, under the claim that balances replicas.
+//! Changes of members in three racks.
 
 use super::*;
 use crate::{DataShares, PartitionState};
 
-pub(super) fn in_racks(
-    value: &ClusterMetadata,
-    change: &MetadataChange,
-) -> Result<ClusterMetadata, ChangeDeclined> {
-    let id = ChangeId(value.epoch.into());
-    change.apply_within(value, id, crate::SchemaLimits::STATEMENT, crate::ClaimRule::Replicas)
-}
-
 fn changed(value: &ClusterMetadata, changes: &[MetadataChange]) -> ClusterMetadata {
-    changes.iter().fold(value.clone(), |value, change| in_racks(&value, change).unwrap())
+    let apply = |value: ClusterMetadata, change: &MetadataChange| {
+        change.apply(&value, ChangeId(value.epoch.into())).unwrap()
+    };
+    changes.iter().fold(value.clone(), apply)
 }
 
 fn join(number: u8) -> MetadataChange {

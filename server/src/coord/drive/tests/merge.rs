@@ -4,7 +4,6 @@ use repair::changes::Cause;
 use repair::version::{CellEdit, CellWrite, Change, RowEdit};
 
 use super::*;
-use crate::cluster::Feature;
 
 impl Peer {
     /// Each row that it sends counts as a page.
@@ -16,12 +15,9 @@ impl Peer {
     }
 }
 
-async fn node_with(features: &[Feature], seed: u64) -> Restarted {
+async fn merging_node(seed: u64) -> Restarted {
     let mut node = Restarted::confirmed(seed).await;
     let cluster = &node.coordinator.cluster;
-    for number in [2, 3] {
-        cluster.note_features(host(number), features.iter().copied().collect());
-    }
     let mut table = Table::clone(cluster.snapshot().unwrap().table("app", "merged").unwrap());
     table.speculative_retry = SpeculativeRetry::Never;
     node.table = Arc::new(table);
@@ -49,7 +45,7 @@ async fn update(node: &Restarted, rows: std::ops::Range<u8>, level: Consistency)
 #[tokio::test]
 async fn each_replica_gets_one_request_and_sends_only_newer_rows() {
     for (level, asked) in [(Consistency::Quorum, 1), (Consistency::All, 2), (Consistency::One, 2)] {
-        let (node, other) = (node_with(&[Feature::NewerRows], 1).await, node_with(&[], 1).await);
+        let (node, other) = (merging_node(1).await, merging_node(1).await);
         for peer in &node.peers {
             peer.replica.get_or_init(|| Arc::clone(&other.coordinator.replica));
         }
@@ -65,7 +61,7 @@ async fn each_replica_gets_one_request_and_sends_only_newer_rows() {
 
 #[tokio::test]
 async fn appended_rows_take_no_point_reads() {
-    let (node, other) = (node_with(&[Feature::NewerRows], 1).await, node_with(&[], 1).await);
+    let (node, other) = (merging_node(1).await, merging_node(1).await);
     let replicas = [&node, &other].map(|it| &it.coordinator.replica);
     for peer in &node.peers {
         peer.replica.get_or_init(|| Arc::clone(replicas[1]));
@@ -85,15 +81,9 @@ async fn appended_rows_take_no_point_reads() {
 async fn a_replica_that_refuses_is_replaced() {
     let mut requests = BTreeSet::new();
     for seed in 0..16 {
-        let node = node_with(&[Feature::NewerRows], seed).await;
+        let node = merging_node(seed).await;
         node.peers[0].refusal.set(Refusal::Fenced).unwrap();
         requests.insert(update(&node, 0..50, Consistency::Quorum).await[0]);
     }
     assert_eq!(requests, BTreeSet::from([1, 2]));
-}
-
-#[tokio::test]
-async fn a_replica_of_the_previous_release_is_asked_for_each_row() {
-    let node = node_with(&[], 1).await;
-    assert_eq!(update(&node, 0..50, Consistency::Quorum).await, [50, 0, 0]);
 }

@@ -1,7 +1,6 @@
 //! Tests of writes while disks are sick.
 
 use super::*;
-use crate::cluster::Feature;
 
 async fn sick_node() -> Restarted {
     let node = Restarted::confirmed(1).await;
@@ -10,17 +9,8 @@ async fn sick_node() -> Restarted {
 }
 
 #[tokio::test]
-async fn a_write_of_an_earlier_release_is_declined_if_another_replica_is_healthy() {
+async fn a_sick_node_stamps_a_forwarded_write_whose_sender_still_waits() {
     let node = sick_node().await;
-    let cluster = &node.coordinator.cluster;
-    cluster.note_features(host(2), std::iter::empty().collect());
-    assert_eq!(node.receive(WAIT).await.err(), None, "the other disks may have just stalled too");
-    cluster.note_lasting_disk_fault(true);
-    assert_eq!(node.receive(WAIT).await, Err(Refusal::NotReady));
-    cluster.note_disk(host(3), true);
-    assert_eq!(node.receive(WAIT).await.err(), None, "only the sender is healthy");
-    cluster.note_disk(host(3), false);
-    cluster.note_features(host(2), Feature::ALL.into_iter().collect());
     assert_eq!(node.receive(WAIT).await.err(), None, "the sender has tried the others");
     assert_eq!(node.receive(Duration::ZERO).await, Err(Refusal::NotReady));
 }

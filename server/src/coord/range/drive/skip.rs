@@ -5,11 +5,9 @@
 //! other case that round follows, and it reports any error.
 
 use futures::stream::FuturesUnordered;
-use ring::HostId;
 use schema::{Conflict, RangeRead};
 use tokio::time::Instant;
 
-use crate::cluster::Feature;
 use crate::coord::Coordinator;
 use crate::coord::drive::attempt::{ReplicaEvent, ReplicaWait};
 use crate::coord::placement::drive::replica_plan::keyspace_of;
@@ -31,10 +29,8 @@ impl Coordinator {
         let keyspace = keyspace_of(&snapshot, table).ok()?;
         let partition = snapshot.ring.partition_of(*read.tokens.start());
         let plan = self.replica_plan_in(&snapshot, keyspace, partition, read.level, false).ok()?;
-        let lacks = |it: &HostId| self.cluster.supports(*it, Feature::DeadRuns) != Some(true);
         // A stand-in may hold live rows among the dead ones.
         if table.conflict != Conflict::Lww
-            || plan.alive.iter().any(lacks)
             || !self.range_stand_ins(&plan, table, &read.tokens).is_empty()
         {
             return None;

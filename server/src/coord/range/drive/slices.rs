@@ -18,7 +18,6 @@ use tokio::time::{Instant, timeout_at};
 use super::RangeRequestKind;
 use super::range_repair::RangeRepair;
 use super::slices_codec::{Slices, SlicesQuery, SlicesResponse};
-use crate::cluster::Feature;
 use crate::coord::Coordinator;
 use crate::coord::drive::allowance::Reading;
 use crate::coord::drive::attempt::{AttemptError, ReplicaEvent, ReplicaWait};
@@ -61,8 +60,8 @@ pub struct SlicesRead<'a> {
 impl Coordinator {
     /// Returns a page for each of the first CQL partitions.
     ///
-    /// The result is empty if the slices of the first partition must be read separately: a replica
-    /// runs an earlier release, the level needs stand-ins, or they do not fit one message.
+    /// The result is empty if the slices of the first partition must be read separately: the level
+    /// needs stand-ins, or they do not fit one message.
     ///
     /// # Errors
     /// [`ReadError`].
@@ -187,7 +186,6 @@ impl<'a> SlicesRound<'a> {
     ) -> Result<Vec<PartitionRead>, AttemptError> {
         let (coordinator, snapshot, read) = (self.coordinator, &self.snapshot, self.slices.read);
         let keyspace = keyspace_of(snapshot, &read.table)?;
-        let lacks = |it: &HostId| coordinator.cluster.supports(*it, Feature::Slices) != Some(true);
         // Partitions with the same replicas rank them alike, so that fewer nodes are asked.
         let mut rankings = Vec::<Hosts>::new();
         let mut partitions = Vec::with_capacity(self.slices.partitions.len());
@@ -200,9 +198,6 @@ impl<'a> SlicesRound<'a> {
             let known = rankings.iter().position(|it| {
                 it.len() == plan.alive.len() && it.iter().all(|host| plan.alive.contains(host))
             });
-            if stand_ins.iter().any(lacks) || (known.is_none() && plan.alive.iter().any(lacks)) {
-                break;
-            }
             let ranking = known.unwrap_or_else(|| {
                 rankings.push(coordinator.nearest(&plan));
                 rankings.len() - 1

@@ -37,8 +37,7 @@ const DIVISIBLE: u8 = 0x7F;
 
 /// The internode encoding of one row's change. It is sent together with the row's key.
 ///
-/// What earlier releases do not know follows it: the [`Origin`] and its clock in a merge table, and
-/// the spared dots in a siblings table.
+/// The [`Origin`] and its clock follow it in a merge table, and the spared dots in a siblings table.
 #[derive(Serialize, Deserialize)]
 enum ForwardedChange {
     Versioned {
@@ -70,7 +69,6 @@ impl Coordinator {
     /// [`Refusal`] if nothing was written, so that the sender may try another replica.
     pub async fn write_forwarded(
         &self,
-        sender: HostId,
         changes: Vec<(Arc<Table>, RowKey, Bytes)>,
         level: Consistency,
         wait: Duration,
@@ -84,9 +82,6 @@ impl Coordinator {
             }
             // The time in the socket is an estimate, so the sender may still be waiting.
             Ok(_) if wait.is_zero() => return Err(Refusal::NotReady),
-            Ok(plan) if self.declines(sender, &plan) && write.idempotency_key().is_none() => {
-                return Err(Refusal::NotReady);
-            }
             Ok(plan) => {
                 let request = |done| WriteRequest::new(write, WriteOrigin::Peer, deadline, done);
                 let attempt = |done| self.attempt_with(Arc::clone(&plan), request(done));
@@ -128,19 +123,6 @@ impl Coordinator {
             && self.stampers(plan).first().is_some_and(|best| !self.cluster.has_sick_disk(*best))
     }
 
-    /// Whether a sender that knows nothing of sick disks should try another replica. Any other
-    /// sender has tried the healthy ones first.
-    ///
-    /// If all disks are slow, the last one to fall sick does not decline, so the write waits there.
-    fn declines(&self, sender: HostId, plan: &ReplicaPlan) -> bool {
-        let is_better = |host| {
-            host != sender && !self.cluster.has_sick_disk(host) && !self.changes_level(plan, host)
-        };
-        self.cluster.has_lasting_disk_fault()
-            && self.cluster.supports(sender, Feature::SickDisks) == Some(false)
-            && self.stampers(plan).into_iter().any(is_better)
-    }
-
     /// Whether the level is local, and `host` would meet it in another data center.
     fn changes_level(&self, plan: &ReplicaPlan, host: HostId) -> bool {
         let datacenter = |host| plan.snapshot.member(host).map(|member| &member.datacenter);
@@ -164,7 +146,6 @@ impl Coordinator {
         if body.len() > self.size_max(plan, write) {
             return Some(Err(WriteError::TooLarge));
         }
-        let spares = versioned(write).any(|it| !it.spared.is_empty());
         let stand_in = plan.first_stand_in();
         let as_stand_in = stand_in.is_some();
         let stampers = self.stampers(plan).into_iter();
@@ -178,16 +159,8 @@ impl Coordinator {
             if stays_near && key_replica.is_none() && self.changes_level(plan, to) {
                 break;
             }
-            // An earlier release would ignore the spared dots, and replace siblings that the client
-            // has not read.
-            if spares && self.cluster.supports(to, Feature::SparedDots) != Some(true) {
-                refusal = WriteError::NotReady;
-                continue;
-            }
             // An earlier release would apply a write that is too large, and fail to replicate it.
-            if write.is_divisible
-                && self.cluster.supports(to, Feature::DivisibleWrites) != Some(true)
-            {
+            if write.is_divisible && !self.cluster.supports(to, Feature::DivisibleWrites) {
                 return Some(Err(WriteError::TooLarge));
             }
             let request = PeerRequest::Write { level: write.level, as_stand_in };

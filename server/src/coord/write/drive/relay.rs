@@ -25,7 +25,6 @@ use uuid::Uuid;
 
 use self::receive::Arrivals;
 use super::in_flight::WriteInFlight;
-use crate::cluster::Feature;
 use crate::coord::read::gather::Hosts;
 use crate::coord::write::ack_tracker::SendTo;
 use crate::coord::write::relay_paths::{RelayPath, RelayPaths};
@@ -74,15 +73,12 @@ impl RelayedWrite {
         if rows.len() < coordinator.memory().large_bytes / SMALL_DIVISOR {
             return Vec::new();
         }
-        let can_relay =
-            |host: &HostId| coordinator.cluster.supports(*host, Feature::Relays) == Some(true);
         let plan_one = |targets: &Hosts| {
-            let hosts: Hosts = targets.iter().copied().filter(can_relay).collect();
             let memory = coordinator.memory();
             let sent_at = coordinator.clock.now().into_std();
             let is_large = rows.len() > memory.large_bytes;
             let (relay, receivers) =
-                coordinator.writes.relays.paths.lock().choose(&hosts, is_large, sent_at)?;
+                coordinator.writes.relays.paths.lock().choose(targets, is_large, sent_at)?;
             Some(Arc::new(Self {
                 _memory: memory.peer_queues.spare(rows.len() + OVERHEAD_BYTES, KEPT_DIVISOR)?,
                 write: Arc::clone(write),

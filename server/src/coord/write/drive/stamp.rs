@@ -234,9 +234,10 @@ impl WriteInFlight {
             let changes = request.write.changes.iter().map(|it| it.change.clone());
             (changes.collect::<Vec<_>>(), request.permit.clone())
         });
-        let Some((changes, permit)) = changes.filter(|_| !self.is_overdue()) else {
+        let Some((mut changes, permit)) = changes.filter(|_| !self.is_overdue()) else {
             return self.event(WriteOp::on_deadline);
         };
+        plant!(coordinator.faults, WholeVector, changes.iter_mut().for_each(spare_nothing));
         if !coordinator.admits(&self.plan, changes.iter().map(ReplicaMutation::size)) {
             return self.event(|op| op.on_stamp_failed(&WriteFailure::Overloaded));
         }
@@ -253,6 +254,13 @@ impl WriteInFlight {
         let write = Arc::clone(self);
         let listener = PendingStamp { write, ends_read, is_sent: false, permit };
         coordinator.replica.write_with_callback(changes, &missed, bytes_max, listener);
+    }
+}
+
+/// Fault injection: makes a write replace all siblings that its version vector covers.
+fn spare_nothing(change: &mut ReplicaMutation) {
+    if let ReplicaMutation::Versioned { write, .. } = change {
+        write.spared.clear();
     }
 }
 

@@ -142,7 +142,6 @@ async fn an_idle_node_removes_its_verified_records_and_then_writes_nothing() {
 async fn a_backlog_waits_for_a_handoff_and_then_sends_each_row_once() {
     let nodes = trusting().await;
     let (service, peer) = (&nodes[0].service, &nodes[1]);
-    service.cluster.note_features(peer.host, Feature::ALL.into_iter().collect());
     for timestamp in [2, 3] {
         nodes[0].write(0..2_000, timestamp).await;
     }

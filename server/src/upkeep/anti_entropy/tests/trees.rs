@@ -35,11 +35,3 @@ async fn a_piece_is_compared_row_by_row_if_its_tree_is_lost_at_any_step() {
         assert_eq!(repair_piece(lose).await.0, [1, 2]);
     }
 }
-
-#[tokio::test]
-async fn a_piece_is_compared_row_by_row_with_the_previous_release() {
-    let downgrade = |nodes: &[Node]| {
-        nodes[0].service.cluster.note_features(nodes[1].host, std::iter::empty().collect());
-    };
-    assert_eq!(repair_piece(downgrade).await.0, [1, 2]);
-}

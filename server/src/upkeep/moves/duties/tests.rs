@@ -25,7 +25,8 @@ fn moved(mut value: ClusterMetadata, alive: &[u8]) -> ClusterMetadata {
 /// Decommissions the last of four nodes. Returns whether it waits only for down nodes, and whether
 /// the others are a majority without it.
 fn leaver(replication_factor: u8, alive: &[u8], has_moved: bool) -> (bool, bool) {
-    let joins = (2..=4).map(|number| MetadataChange::Join(member(number)));
+    let in_first_rack = |number| Member { rack: member(1).rack, ..member(number) };
+    let joins = (2..=4).map(in_first_rack).map(MetadataChange::Join);
     let create = create_keyspace("app", replication_factor);
     let Member { host: me, store, .. } = member(4);
     let leaves = MetadataChange::SetLeaving { host: me, leaving: Some(Leaving::Decommissioning) };
