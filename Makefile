@@ -10,7 +10,7 @@ SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := playground
 .DELETE_ON_ERROR:
-.PHONY: help playground build shipped package image deny \
+.PHONY: help playground build shipped package image deny site \
     lint unit cluster reference sim planted fuzz docker-test \
     bench bench-indexes bench-changes bench-lanes bench-parts bench-python bench-tail
 
@@ -74,6 +74,13 @@ lint: test-deps ## lints the Rust code, the scripts and the workflows
 	cargo clippy $(WITHOUT_FAULTS) -- -D warnings
 	RUSTDOCFLAGS='-D warnings -A rustdoc::private_intra_doc_links' \
 	    cargo doc $(QUICK) --no-deps --lib --keep-going
+
+# A separate target directory keeps the server's crates out of the driver's API docs.
+site: build-deps ## builds the manual with search and the drivers' API docs, and checks its links
+	$(call apt,python3-venv)
+	cargo doc --locked --no-deps --target-dir $(TARGET)/driver-docs \
+	    --package starling-driver --package starling-types --features starling-driver/tls
+	package/site/build $(TARGET)/driver-docs/doc $(TARGET)/site
 
 unit: test-deps ## runs unit tests; ONLY='test(NAME)' selects some
 	cargo nextest run $(FLAGS) --lib -E '$(ONLY)'

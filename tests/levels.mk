@@ -121,6 +121,7 @@ long-simulation:
 long-lint:
 	@tests/stage 'doc tests, in idle time' nice -n 19 cargo test $(QUICK) --doc
 	@tests/stage 'lint, in idle time' nice -n 19 $(SUBMAKE) lint
+	@tests/stage 'site, in idle time' nice -n 19 $(SUBMAKE) site
 
 release-check: deps ## runs CI without retries and with a fresh seed, and all other tests; needs root
 	@export RETRIES=0 TEST_SEED=$${TEST_SEED:-$$RANDOM$$RANDOM} MAY_LACK=$${MAY_LACK-ipv6}; \
