@@ -1,15 +1,14 @@
 //! The claim algorithm, which assigns an owner to each ring partition.
 //!
 //! [`claim_replicas`] balances replicas, and has its own module. This module balances ring
-//! partitions, which is the same in one rack.
+//! partitions, which is the same in one rack. It keeps racks apart only if that costs nothing.
 //!
-//! [`claim`] is a pure function of the members and the current owners. Its invariants, in order of
-//! priority:
+//! [`claim_by_weight`] is a pure function of the members and the current owners. Its invariants, in
+//! order of priority:
 //!
 //! 1. **Balance.** The partition counts of any two nodes differ by at most one. With unequal
 //!    weights the counts are proportional to the weights, up to the maximum that the spread allows.
-//! 2. **Spread.** Any `spread` consecutive partitions have distinct owners (the owner constraint).
-//!    If there are enough racks, those owners are in distinct racks (the rack constraint).
+//! 2. **Spread.** Any `spread` consecutive partitions have distinct owners.
 //! 3. **Minimal movement**, as far as the heuristic search achieves it.
 //!
 //! ```text
@@ -19,26 +18,20 @@
 //!
 //! The guarantees depend on the number of nodes N and the number of partitions Q:
 //!
-//! - N > spread: the owner constraint holds around the whole ring if Q ≥ spread · (spread + 1).
+//! - N > spread: the spread holds around the whole ring if Q ≥ spread · (spread + 1).
 //!   With fewer partitions, `spread` is reduced to the greatest distance at which the ⌈Q/N⌉
 //!   partitions of one node fit on the ring.
 //! - N ≤ spread: any N consecutive partitions have distinct owners. If N does not divide Q, no
 //!   order achieves that at the wraparound from the last partition to the first (three nodes cannot
 //!   alternate over 256 partitions), so windows that cross the wraparound are exempt.
-//! - There are *enough racks* if a balanced claim can give each rack at most ⌊Q/spread⌋ partitions.
-//!   The rack constraint then holds around the whole ring. With exactly `spread` racks of equal
-//!   size it holds except at the wraparound. Otherwise (fewer racks than `spread`, or a rack with
-//!   more than its share of the nodes) racks are only kept apart if that costs nothing. A rack is
-//!   identified by its data center and its name.
 //!
 //! Preference lists always skip repeated owners and racks, so an exemption makes the load less even
 //! but never costs a replica.
 //!
 //! No partition moves if nothing changed. When nodes join or leave a valid ring, at most three
 //! times as many partitions move as balance alone requires, and a join usually moves exactly the
-//! minimum. This bound needs at least `2 · spread − 1` remaining nodes, and racks that are either
-//! unconstrained or grow and shrink evenly. Smaller rings leave little choice: `spread` nodes or
-//! racks allow only one order, so a change may have to move almost every partition.
+//! minimum. This bound needs at least `2 · spread − 1` remaining nodes. Smaller rings leave little
+//! choice: `spread` nodes allow only one order, so a change may have to move almost every partition.
 //!
 //! Source: Dynamo §6.2. The invariants are those of Riak's claim algorithm.
 
@@ -69,7 +62,8 @@ pub enum ClaimError {
 }
 
 /// Returns the owner of each ring partition when `nodes` are the members. The result is balanced
-/// and spread, and moves few partitions.
+/// and spread, and moves few partitions. Each node's share is proportional to its weight, which is
+/// at least 1.
 ///
 /// `current` is the current owner of each partition. `None` or a former member means that the
 /// partition has no owner. A `spread` of 0 is treated as 1. The order of `nodes` does not matter.
@@ -78,19 +72,7 @@ pub enum ClaimError {
 ///
 /// # Errors
 /// [`ClaimError`] if `nodes` is empty or contains a duplicate.
-pub fn claim(
-    nodes: &[Node],
-    current: &[Option<HostId>],
-    spread: usize,
-) -> Result<Vec<HostId>, ClaimError> {
-    claim_by_weight(nodes, |_| 1, current, spread)
-}
-
-/// Like [`claim`], but each node's share is proportional to its weight, which is at least 1.
-///
-/// # Errors
-/// See [`claim`].
-pub fn claim_by_weight(
+fn claim_by_weight(
     nodes: &[Node],
     weight: impl Fn(HostId) -> u16,
     current: &[Option<HostId>],
@@ -153,16 +135,14 @@ struct Constraints {
     quotas: Vec<usize>,
     /// The rack of each node.
     racks: Vec<usize>,
-    /// The preferred distance between partitions of one rack, even without a rack constraint.
+    /// The preferred distance between partitions of one rack.
     spread: usize,
-    /// The owner constraint and, if there are enough racks, the rack constraint.
-    rules: Vec<Rule>,
+    /// The required distance between partitions of one node.
+    rule: Rule,
 }
 
-/// A spread constraint: any `spread` consecutive partitions have owners of distinct kinds.
+/// A spread constraint: any `spread` consecutive partitions have distinct owners.
 struct Rule {
-    /// The kind of each node: the node itself, or its rack.
-    kinds: Vec<usize>,
     spread: usize,
     /// Whether the constraint also applies across the wraparound.
     is_closed: bool,
@@ -177,13 +157,9 @@ impl Constraints {
         }
         let partitions = current.len();
         let shares = shares(partitions, weights, spread);
-        let by_rack = quotas(partitions, shares.clone(), &held, |node| racks[node]);
-        let owner_rule = Rule::of_owners(&by_rack, partitions, spread);
-        if let Some(rack_rule) = Rule::of_racks(&racks, &sums(&by_rack, &racks), spread) {
-            return Self { quotas: by_rack, racks, spread, rules: vec![owner_rule, rack_rule] };
-        }
-        let quotas = quotas(partitions, shares, &held, |_| 0);
-        Self { quotas, racks, spread, rules: vec![owner_rule] }
+        let quotas = quotas(partitions, shares, &held);
+        let rule = Rule::of_owners(&quotas, partitions, spread);
+        Self { quotas, racks, spread, rule }
     }
 }
 
@@ -226,57 +202,28 @@ fn shares(partitions: usize, weights: &[usize], spread: usize) -> Vec<(usize, us
 
 /// Returns each node's quota: its share rounded down or up (largest remainder method).
 ///
-/// Each leftover partition goes to the node with the largest remainder. Ties go to the group with
-/// the fewest partitions, and then to the node that currently owns the most.
-fn quotas(
-    partitions: usize,
-    shares: Vec<(usize, usize)>,
-    held: &[usize],
-    group: impl Fn(usize) -> usize,
-) -> Vec<usize> {
-    let groups: Vec<usize> = (0..shares.len()).map(group).collect();
+/// Each leftover partition goes to the node with the largest remainder. Ties go to the node that
+/// currently owns the most.
+fn quotas(partitions: usize, shares: Vec<(usize, usize)>, held: &[usize]) -> Vec<usize> {
     let (mut quotas, mut rests): (Vec<usize>, Vec<usize>) = shares.into_iter().unzip();
     let mut more = vec![0; quotas.len()];
     for _ in quotas.iter().sum()..partitions {
-        let of_group = sums(&quotas, &groups);
-        let next = (0..quotas.len()).min_by_key(|&node| {
-            let group = of_group[groups[node]];
-            (more[node], Reverse(rests[node]), group, Reverse(held[node]), node)
-        });
+        let rank = |&node: &usize| (more[node], Reverse(rests[node]), Reverse(held[node]), node);
+        let next = (0..quotas.len()).min_by_key(rank);
         let next = next.expect("there are nodes");
         (quotas[next], more[next], rests[next]) = (quotas[next] + 1, more[next] + 1, 0);
     }
     quotas
 }
 
-/// Sums the per-node `amounts` by kind.
-fn sums(amounts: &[usize], kinds: &[usize]) -> Vec<usize> {
-    let mut sums = vec![0; kinds.iter().max().map_or(0, |last| last + 1)];
-    for (amount, &kind) in amounts.iter().zip(kinds) {
-        sums[kind] += amount;
-    }
-    sums
-}
-
 impl Rule {
     fn of_owners(quotas: &[usize], partitions: usize, spread: usize) -> Self {
         let nodes = quotas.len();
-        let kinds = (0..nodes).collect();
         if nodes <= spread {
-            return Self { kinds, spread: nodes, is_closed: false };
+            return Self { spread: nodes, is_closed: false };
         }
         let widest = partitions / quotas.iter().copied().max().unwrap_or(1).max(1);
-        Self { kinds, spread: spread.min(widest).max(1), is_closed: true }
-    }
-
-    /// Returns the rack constraint for racks that get `amounts` partitions, or `None` if there are
-    /// not enough racks.
-    fn of_racks(racks: &[usize], amounts: &[usize], spread: usize) -> Option<Self> {
-        let sizes = sums(&vec![1; racks.len()], racks);
-        let most = amounts.iter().max()?;
-        let is_closed = *most <= amounts.iter().sum::<usize>() / spread;
-        let is_open = sizes.len() == spread && sizes.iter().all(|size| *size == sizes[0]);
-        (is_closed || is_open).then(|| Self { kinds: racks.to_vec(), spread, is_closed })
+        Self { spread: spread.min(widest).max(1), is_closed: true }
     }
 }
 

@@ -20,7 +20,7 @@ mod strategy;
 mod tally;
 mod token;
 
-pub use claim::{ClaimError, RingChange, claim, claim_by_weight, claim_replicas};
+pub use claim::{ClaimError, RingChange, claim_replicas};
 pub use node::{HostId, Node, PlaceReport, RunId, RunPosition, StoreId, StoreIdError};
 pub use partition::{PartitionId, Partitions};
 pub use preference::{ActiveLists, Placement, ReplicaLists, StandIn};

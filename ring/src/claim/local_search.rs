@@ -1,6 +1,6 @@
 //! Local search that makes an existing claim valid by moving few partitions.
 //!
-//! Partitions that violate a rule are released, and free partitions are assigned to nodes that may
+//! Partitions that violate the spread are released, and free partitions are assigned to nodes that may
 //! own them. Surplus partitions then move along shortest chains of nodes (augmenting paths), from
 //! nodes above their quota to nodes below it:
 //!
@@ -89,7 +89,7 @@ impl<'a> LocalSearch<'a> {
         is_lawful.then_some(owners)
     }
 
-    /// Releases the partitions that violate a rule, if `may_lose` holds for their owner.
+    /// Releases the partitions that violate the spread, if `may_lose` holds for their owner.
     fn release_violations(&mut self, may_lose: impl Fn(&Self, usize) -> bool) {
         for partition in 0..self.owners.len() {
             if let Some(owner) = self.owners[partition]
@@ -189,11 +189,8 @@ impl<'a> LocalSearch<'a> {
 
     /// Returns the partitions that would conflict with `partition` if `node` owned it.
     fn conflicts(&self, partition: usize, node: usize) -> impl Iterator<Item = usize> {
-        self.constraints.rules.iter().flat_map(move |rule| {
-            rule.neighbours(partition, self.owners.len()).filter(move |&neighbour| {
-                self.owners[neighbour].is_some_and(|other| rule.kinds[other] == rule.kinds[node])
-            })
-        })
+        let neighbours = self.constraints.rule.neighbours(partition, self.owners.len());
+        neighbours.filter(move |&neighbour| self.owners[neighbour] == Some(node))
     }
 
     /// The cost of the evictions that are needed to assign `partition` to `node`.
@@ -213,7 +210,7 @@ impl<'a> LocalSearch<'a> {
         } else {
             1
         };
-        let row = Rule { kinds: Vec::new(), spread: self.constraints.spread, is_closed: true };
+        let row = Rule { spread: self.constraints.spread, is_closed: true };
         let equal_racks = row
             .neighbours(partition, self.owners.len())
             .filter_map(|neighbour| self.owners[neighbour])

@@ -18,6 +18,14 @@ fn cluster(count: usize, racks: usize) -> Vec<Node> {
     (0..count).map(|number| node(number, 1, number % racks)).collect()
 }
 
+fn claim(
+    nodes: &[Node],
+    current: &[Option<HostId>],
+    spread: usize,
+) -> Result<Vec<HostId>, ClaimError> {
+    claim_by_weight(nodes, |_| 1, current, spread)
+}
+
 fn fresh(nodes: &[Node], partitions: usize, spread: usize) -> Vec<HostId> {
     claim(nodes, &vec![None; partitions], spread).unwrap()
 }
@@ -36,34 +44,16 @@ fn letters(owners: &[HostId]) -> String {
     owners.iter().map(|host| char::from(b'a' + host.0.as_bytes()[15])).collect()
 }
 
-/// Counts the windows of `spread` partitions that have two owners of the same kind.
-fn repeats<K: Ord>(
-    owners: &[HostId],
-    spread: usize,
-    is_closed: bool,
-    kind: impl Fn(HostId) -> K,
-) -> usize {
+/// Counts the windows of `spread` partitions in which an owner repeats.
+fn repeats(owners: &[HostId], spread: usize, is_closed: bool) -> usize {
     let size = owners.len();
     let starts = if is_closed { size } else { (size + 1).saturating_sub(spread) };
-    (0..starts)
-        .filter(|start| {
-            let mut kinds: Vec<K> =
-                (0..spread).map(|step| kind(owners[(start + step) % size])).collect();
-            kinds.sort();
-            kinds.windows(2).any(|pair| pair[0] == pair[1])
-        })
-        .count()
-}
-
-/// The minimum partition count of the largest rack in a balanced claim.
-fn least_largest_rack(partitions: usize, sizes: &[usize]) -> usize {
-    let nodes: usize = sizes.iter().sum();
-    let (few, many) = (partitions / nodes, partitions.div_ceil(nodes));
-    let fits = |most: usize| {
-        let room: usize = sizes.iter().map(|size| most.min(size * many)).sum();
-        room >= partitions && sizes.iter().all(|size| size * few <= most)
+    let has_repeat = |start: &usize| {
+        let mut window: Vec<_> = (0..spread).map(|step| owners[(start + step) % size]).collect();
+        window.sort();
+        window.windows(2).any(|pair| pair[0] == pair[1])
     };
-    (0..=partitions).find(|&most| fits(most)).unwrap()
+    (0..starts).filter(has_repeat).count()
 }
 
 /// Asserts the invariants in the module documentation.
@@ -79,25 +69,10 @@ fn assert_lawful(nodes: &[Node], owners: &[HostId], spread: usize) {
         let each = partitions.div_ceil(count);
         let apart = (1..=spread).rev().find(|apart| apart * each <= partitions).unwrap_or(1);
         assert!(apart == spread || partitions < spread * (spread + 1));
-        assert_eq!(repeats(owners, apart, true, |host| host), 0, "owners repeat");
+        assert_eq!(repeats(owners, apart, true), 0, "owners repeat");
     } else {
         let is_closed = partitions.is_multiple_of(count);
-        assert_eq!(repeats(owners, count, is_closed, |host| host), 0, "owners repeat");
-    }
-
-    let mut racks: BTreeMap<(&str, &str), usize> = BTreeMap::new();
-    for node in nodes {
-        *racks.entry((&node.datacenter, &node.rack)).or_default() += 1;
-    }
-    let sizes: Vec<usize> = racks.values().copied().collect();
-    let rack = |host| {
-        let node = nodes.iter().find(|node| node.host == host).unwrap();
-        (&node.datacenter, &node.rack)
-    };
-    if least_largest_rack(partitions, &sizes) * spread <= partitions {
-        assert_eq!(repeats(owners, spread, true, rack), 0, "racks repeat");
-    } else if sizes.len() == spread && sizes.iter().all(|size| *size == sizes[0]) {
-        assert_eq!(repeats(owners, spread, false, rack), 0, "racks repeat before the wraparound");
+        assert_eq!(repeats(owners, count, is_closed), 0, "owners repeat");
     }
 }
 
@@ -161,7 +136,7 @@ fn small_claims_match_the_expected_layouts() {
     assert_eq!(letters(&fresh(&cluster(2, 1), 5, 3)), "ababa");
     assert_eq!(letters(&fresh(&cluster(1, 1), 4, 3)), "aaaa");
     assert_eq!(letters(&fresh(&cluster(5, 1), 3, 3)), "abc");
-    // Racks {a, c, e} and {b, d, f} alternate, although two racks are too few for a constraint.
+    // Racks {a, c, e} and {b, d, f} alternate.
     assert_eq!(letters(&fresh(&cluster(6, 2), 12, 3)), "abcdefabcdef");
 }
 
@@ -205,21 +180,6 @@ fn a_fourth_node_takes_little_more_than_its_share_from_three() {
         assert_lawful(&cluster(4, 1), &after, 3);
         let share = partitions / 4;
         assert!(moved(&before, &after) <= share + share / 8 + 1, "{partitions}");
-    }
-}
-
-#[test]
-fn racks_that_grow_evenly_move_only_what_the_new_nodes_take() {
-    for racks in 3..=5 {
-        for each in 1..=6 {
-            let before = fresh(&cluster(racks * each, racks), 256, 3);
-            let nodes = cluster(racks * (each + 1), racks);
-            let after = change(&nodes, &before, 3);
-            assert_lawful(&nodes, &after, 3);
-            let of_new =
-                after.iter().filter(|host| nodes[racks * each..].iter().any(|n| n.host == **host));
-            assert_eq!(moved(&before, &after), of_new.count(), "{racks} {each}");
-        }
     }
 }
 

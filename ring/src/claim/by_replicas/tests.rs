@@ -88,7 +88,8 @@ impl Cluster {
 
     /// Returns this cluster with the ring that balances ring partitions.
     fn of_earlier_release(mut self) -> Self {
-        let owners = crate::claim(&self.nodes, &vec![None; self.owners.len()], 3).unwrap();
+        let owners =
+            claim_by_weight(&self.nodes, |_| 1, &vec![None; self.owners.len()], 3).unwrap();
         self.owners = owners.into_iter().map(Some).collect();
         self
     }
