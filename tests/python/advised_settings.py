@@ -12,7 +12,7 @@ from timeouts import TIMEOUTS
 
 from package import NODE, LossyProxy, create, db, main, wait_until
 
-PAGE = Path(__file__).parents[2] / "docs/concepts/failures.md"
+PAGE = Path(__file__).parents[2] / "docs/how-to/stalled-nodes.md"
 
 
 def arguments(text):
