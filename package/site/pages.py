@@ -85,7 +85,8 @@ def source_page(path: Path) -> str:
     text = "\n".join(sorted(os.listdir(path))) if path.is_dir() else path.read_text()
     lexer = find_lexer_class_for_filename(path.name) or TextLexer
     formatter = HtmlFormatter(full=True, title=html.escape(str(path)), lineanchors="L")
-    return highlight(text, lexer(), formatter).replace('"L-', '"L')
+    page = highlight(text, lexer(), formatter)
+    return page.replace('id="L-', 'id="L').replace("charset=None", "charset=utf-8", 1)
 
 
 def write(path: Path, content: bytes) -> None:
