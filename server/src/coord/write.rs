@@ -1,11 +1,12 @@
 //! The state machine of one write to one CQL partition. It performs no I/O.
 //!
 //! ```text
+//! [base]  an UPDATE without a context reads the row; it continues with a warning if that fails
 //! [read]  a DELETE without a context first reads at its level; the result becomes its context
 //!         so do most writes to a merge table; the result is merged before the stamp
-//!         so does an UPDATE without a context, which continues if that read fails
+//! [wait]  if the rows that were read are large, the write waits for memory
 //! stamp   this node mints the dots and commits the merged rows atomically
-//!         if they are large, it waits for memory and stamps once more
+//! [wait]  if it finds larger rows than it has memory for, it waits and stamps once more
 //! [learn] if it lacks versions that a context covers, it fetches the rows and stamps once more
 //! [read]  if it finds contested cells that the read has not, it reads and stamps once more
 //! send    the rows go to every other live replica and stand-in, during the local fsync
@@ -33,13 +34,13 @@ mod relay_paths;
 pub(super) mod staleness;
 
 use bytes::Bytes;
-use repair::version::{Siblings, StampError, Stamped, WriteWarnings};
+use repair::version::{Siblings, StampError, Stamped, WriteWarning, WriteWarnings};
 use ring::HostId;
 use smallvec::{SmallVec, smallvec};
 
 use self::ack_tracker::{AckTracker, KeepHint, SendTo, WriteOutcome, WriteTargets};
 use super::ack_count::{AckCount, StandInNames};
-use super::error::{RowError, WriteError};
+use super::error::{ReadError, RowError, WriteError};
 use super::read::gather::Hosts;
 use crate::replica::{StampedRows, WriteFailure};
 
@@ -126,10 +127,19 @@ impl From<Stamped> for WrittenRow {
 /// What the driver must do next for one write.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum WriteStep {
-    /// Read the rows whose changes replace what a read finds, or build on it.
+    /// Read the rows that UPDATE statements build on, and merge them locally.
+    ReadBase,
+    /// Read the rows whose changes replace what a read finds.
     Read,
     /// Read the rows again with their local copies, and decide which contested cells to replace.
     ReadContested,
+    /// Reserve the memory for large rows.
+    WaitForMemory {
+        /// The estimated size of the rows.
+        bytes: usize,
+    },
+    /// Add a warning to the answer.
+    Warn(WriteWarning),
     /// Stamp the write on this node.
     Stamp {
         /// The replicas that are known to be down. Hints for them are stored with the rows.
@@ -148,11 +158,28 @@ pub enum WriteStep {
 /// The steps after one event.
 pub type WriteSteps = SmallVec<[WriteStep; 4]>;
 
+/// What a write needs before its stamp.
+#[derive(Debug, Clone, Copy)]
+pub struct StampNeeds {
+    /// Whether a change builds on the newest version of its row.
+    pub reads_base: bool,
+    /// Whether a change replaces what a read finds.
+    pub reads_first: bool,
+    /// The most bytes of rows that the write may handle.
+    pub size_max: usize,
+}
+
+impl StampNeeds {
+    /// No read, and no limit.
+    pub const NONE: Self = Self { reads_base: false, reads_first: false, size_max: usize::MAX };
+}
+
 /// One write. It turns events into steps, and neither sends nor waits.
 #[derive(Debug, Clone)]
 pub struct WriteOp {
     me: HostId,
     acks: AckTracker,
+    needs: StampNeeds,
     has_learnt: bool,
     is_contested: bool,
     /// Whether any node may have the write.
@@ -169,12 +196,11 @@ enum Stage {
 
 impl WriteOp {
     /// Starts a write that `me`, one of the `targets`, stamps.
-    ///
-    /// `reads_first` is set if one of its rows must be read before the stamp.
-    pub fn start(me: HostId, targets: &WriteTargets, reads_first: bool) -> (Self, WriteSteps) {
+    pub fn start(me: HostId, targets: &WriteTargets, needs: StampNeeds) -> (Self, WriteSteps) {
         // Without the local fsync, the next read on this node could miss the row.
-        let op = Self::new(me, AckTracker::new(targets, me).waiting_for(me), Stage::Stamping);
-        let first = if reads_first { WriteStep::Read } else { op.stamp() };
+        let acks = AckTracker::new(targets, me).waiting_for(me);
+        let op = Self { needs, ..Self::new(me, acks, Stage::Stamping) };
+        let first = if needs.reads_base { WriteStep::ReadBase } else { op.after_base(None) };
         (op, smallvec![first])
     }
 
@@ -187,15 +213,51 @@ impl WriteOp {
         (op, steps)
     }
 
-    /// The reads before the stamp have all succeeded, or one has failed.
-    pub fn on_read(&mut self, are_read: bool) -> WriteSteps {
-        if are_read { smallvec![self.stamp()] } else { self.give_up() }
+    /// The base read has ended. `large_bytes` estimates the size of its rows, if they are large.
+    pub fn on_base_read(
+        &mut self,
+        outcome: &Result<(), ReadError>,
+        large_bytes: Option<usize>,
+    ) -> WriteSteps {
+        let next = self.after_base(large_bytes);
+        match outcome {
+            Ok(()) => smallvec![next],
+            Err(ReadError::OverLimit { .. }) => self.refuse(WriteError::TooLarge),
+            Err(_) => smallvec![WriteStep::Warn(WriteWarning::IncompleteRead), next],
+        }
+    }
+
+    /// Like [`Self::on_base_read`], for any other read before the stamp.
+    pub fn on_read(
+        &mut self,
+        outcome: &Result<(), ReadError>,
+        large_bytes: Option<usize>,
+    ) -> WriteSteps {
+        match outcome {
+            Ok(()) => smallvec![self.after_reads(large_bytes)],
+            Err(ReadError::OverLimit { .. }) => self.refuse(WriteError::TooLarge),
+            Err(ReadError::Overloaded) => self.refuse(WriteError::Overloaded),
+            Err(_) => self.give_up(),
+        }
+    }
+
+    /// The wait for memory has ended.
+    pub fn on_memory(&mut self, is_reserved: bool) -> WriteSteps {
+        if is_reserved { smallvec![self.stamp()] } else { self.refuse(WriteError::Overloaded) }
     }
 
     /// The rows that the contexts cover were merged locally, or one could not be fetched.
     pub fn on_learnt(&mut self, are_learnt: bool) -> WriteSteps {
         self.has_learnt = true;
-        self.on_read(are_learnt)
+        if are_learnt { smallvec![self.stamp()] } else { self.give_up() }
+    }
+
+    /// The stamp has stopped at rows of `bytes`, because only `reserved` bytes were reserved.
+    pub fn on_stamp_over_limit(&mut self, bytes: usize, reserved: Option<usize>) -> WriteSteps {
+        if reserved.is_some_and(|reserved| reserved >= self.needs.size_max) {
+            return self.refuse(WriteError::TooLarge);
+        }
+        smallvec![self.wait_for_memory(bytes)]
     }
 
     /// The write was stamped. The local fsync is reported later, like any other acknowledgement.
@@ -223,7 +285,6 @@ impl WriteOp {
             WriteFailure::Receipt(error) => WriteError::Invalid(RowError::Receipt(*error)),
             WriteFailure::Epoch(_) | WriteFailure::Withdrawn => WriteError::NotReady,
             WriteFailure::Overloaded => WriteError::Overloaded,
-            // The driver reports this only if it may not raise the limit.
             WriteFailure::OverLimit { .. } => WriteError::TooLarge,
             WriteFailure::NoSpace => WriteError::NoSpace,
             // A timeout is how the protocol says that a write may have been applied.
@@ -231,8 +292,7 @@ impl WriteOp {
             WriteFailure::Damaged => WriteError::Damaged,
             WriteFailure::Store => WriteError::Store,
         };
-        let answer = self.acks.answer(Err(error));
-        self.steps_after(answer)
+        self.refuse(error)
     }
 
     /// A node has merged and fsynced the rows.
@@ -281,7 +341,15 @@ impl WriteOp {
     }
 
     fn new(me: HostId, acks: AckTracker, stage: Stage) -> Self {
-        Self { me, acks, has_learnt: false, is_contested: false, may_have_applied: false, stage }
+        Self {
+            me,
+            acks,
+            needs: StampNeeds::NONE,
+            has_learnt: false,
+            is_contested: false,
+            may_have_applied: false,
+            stage,
+        }
     }
 
     fn local_send(&self) -> Option<&SendTo> {
@@ -292,9 +360,27 @@ impl WriteOp {
         self.acks.all().filter(|send| send.to != self.me).cloned().map(WriteStep::Send)
     }
 
+    fn after_base(&self, large_bytes: Option<usize>) -> WriteStep {
+        if self.needs.reads_first { WriteStep::Read } else { self.after_reads(large_bytes) }
+    }
+
+    fn after_reads(&self, large_bytes: Option<usize>) -> WriteStep {
+        large_bytes.map_or_else(|| self.stamp(), |bytes| self.wait_for_memory(bytes))
+    }
+
+    fn wait_for_memory(&self, bytes: usize) -> WriteStep {
+        // `bytes` is an estimate, so only the stamp can tell that the write is too large.
+        WriteStep::WaitForMemory { bytes: bytes.min(self.needs.size_max) }
+    }
+
     fn stamp(&self) -> WriteStep {
         let missed = self.local_send().map(|send| send.missed.clone());
         WriteStep::Stamp { missed: missed.unwrap_or_default() }
+    }
+
+    fn refuse(&mut self, error: WriteError) -> WriteSteps {
+        let answer = self.acks.answer(Err(error));
+        self.steps_after(answer)
     }
 
     fn give_up(&mut self) -> WriteSteps {

@@ -12,8 +12,15 @@ use crate::store::identity::EpochError;
 
 mod merge;
 
-fn started(level: Consistency, reads_first: bool) -> (WriteOp, WriteSteps) {
-    WriteOp::start(host(1), &targets(level, &[], &[]), reads_first)
+const BASE: StampNeeds = StampNeeds { reads_base: true, ..StampNeeds::NONE };
+const READ: StampNeeds = StampNeeds { reads_first: true, ..StampNeeds::NONE };
+
+fn started(level: Consistency, needs: StampNeeds) -> (WriteOp, WriteSteps) {
+    WriteOp::start(host(1), &targets(level, &[], &[]), needs)
+}
+
+fn refused(error: WriteError) -> WriteStep {
+    WriteStep::Answer(Err(error))
 }
 
 fn stamp() -> WriteStep {
@@ -29,7 +36,7 @@ fn hinted_to_self(missed: &[u128]) -> WriteStep {
 }
 
 fn op(level: Consistency) -> WriteOp {
-    started(level, false).0
+    started(level, StampNeeds::NONE).0
 }
 
 /// A write that is stamped and synced locally.
@@ -50,7 +57,7 @@ fn timeout(level: Consistency, received: u32, required: u32) -> WriteStep {
 
 #[test]
 fn the_row_is_stamped_locally_before_it_is_sent() {
-    let (mut op, steps) = started(Consistency::Quorum, false);
+    let (mut op, steps) = started(Consistency::Quorum, StampNeeds::NONE);
     assert_eq!(steps[..], [stamp()]);
     assert_eq!(op.on_stamped()[..], sends());
 }
@@ -109,11 +116,53 @@ fn at_the_deadline_the_client_gets_the_counts() {
 
 #[test]
 fn a_delete_without_context_reads_first_and_removes_nothing_when_it_cannot() {
-    let (mut op, steps) = started(Consistency::Quorum, true);
+    let (op, steps) = started(Consistency::Quorum, READ);
     assert_eq!(steps[..], [WriteStep::Read]);
-    assert_eq!(op.on_read(false)[..], [timeout(Consistency::Quorum, 0, 2)]);
-    let (mut op, _) = started(Consistency::Quorum, true);
-    assert_eq!(op.on_read(true)[..], [stamp()]);
+    for (outcome, next) in [
+        (Ok(()), stamp()),
+        (Err(ReadError::Unreadable), timeout(Consistency::Quorum, 0, 2)),
+        (Err(ReadError::Overloaded), refused(WriteError::Overloaded)),
+        (Err(ReadError::OverLimit { bytes: 9 }), refused(WriteError::TooLarge)),
+    ] {
+        assert_eq!(op.clone().on_read(&outcome, None)[..], [next]);
+    }
+}
+
+#[test]
+fn an_update_without_context_reads_its_base_and_continues_with_a_warning_when_it_cannot() {
+    let (mut op, steps) = started(Consistency::Quorum, BASE);
+    assert_eq!(steps[..], [WriteStep::ReadBase]);
+    assert_eq!(op.clone().on_base_read(&Ok(()), None)[..], [stamp()]);
+    let warned = [WriteStep::Warn(WriteWarning::IncompleteRead), stamp()];
+    assert_eq!(op.clone().on_base_read(&Err(ReadError::Overloaded), None)[..], warned);
+    let too_large = Err(ReadError::OverLimit { bytes: 9 });
+    assert_eq!(op.on_base_read(&too_large, None)[..], [refused(WriteError::TooLarge)]);
+}
+
+#[test]
+fn a_write_waits_for_memory_after_its_last_read_of_large_rows() {
+    let (mut op, _) = started(Consistency::Quorum, StampNeeds { reads_first: true, ..BASE });
+    assert_eq!(op.on_base_read(&Ok(()), Some(7))[..], [WriteStep::Read]);
+    assert_eq!(op.on_read(&Ok(()), Some(9))[..], [WriteStep::WaitForMemory { bytes: 9 }]);
+    assert_eq!(op.clone().on_memory(true)[..], [stamp()]);
+    assert_eq!(op.on_memory(false)[..], [refused(WriteError::Overloaded)]);
+}
+
+#[test]
+fn a_stamp_of_large_rows_gets_more_memory_up_to_the_limit_of_the_write() {
+    let (mut op, _) = started(Consistency::Quorum, StampNeeds { size_max: 10, ..StampNeeds::NONE });
+    assert_eq!(op.on_stamp_over_limit(5, None)[..], [WriteStep::WaitForMemory { bytes: 5 }]);
+    assert_eq!(op.on_stamp_over_limit(20, Some(5))[..], [WriteStep::WaitForMemory { bytes: 10 }]);
+    assert_eq!(op.on_stamp_over_limit(20, Some(10))[..], [refused(WriteError::TooLarge)]);
+}
+
+#[test]
+fn contested_cells_are_read_once_before_the_stamp_is_retried() {
+    let contested = WriteFailure::Row(StampError::Contested);
+    let mut op = op(Consistency::Quorum);
+    assert_eq!(op.on_stamp_failed(&contested)[..], [WriteStep::ReadContested]);
+    assert_eq!(op.on_read(&Ok(()), None)[..], [stamp()]);
+    assert_eq!(op.on_stamp_failed(&contested)[..], [timeout(Consistency::Quorum, 0, 2)]);
 }
 
 #[test]
@@ -173,7 +222,7 @@ fn at_one_the_answer_follows_the_stamp_and_a_replica_that_never_responds_gets_a_
 #[test]
 fn the_hint_for_a_down_replica_is_committed_with_the_row() {
     let targets = targets(Consistency::Quorum, &[2], &[]);
-    let (mut op, steps) = WriteOp::start(host(1), &targets, false);
+    let (mut op, steps) = WriteOp::start(host(1), &targets, StampNeeds::NONE);
     assert_eq!(steps[..], [WriteStep::Stamp { missed: [host(2)].into_iter().collect() }]);
     assert_eq!(op.on_stamped()[..], [WriteStep::Send(send(3))]);
     assert!(op.on_acknowledged(host(1)).is_empty());

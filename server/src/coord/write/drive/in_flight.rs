@@ -15,6 +15,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use repair::changes::Cause;
 use ring::HostId;
+use schema::RowChange;
 use smallvec::SmallVec;
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep_until};
@@ -23,12 +24,12 @@ use super::WriteRequest;
 use super::delays::WriteAnswer;
 use super::read_first::ReadPurpose;
 use super::relay::RelayedWrite;
-use crate::coord::Coordinator;
 use crate::coord::drive::replica_error::{NewerEpoch, ReplicaError};
 use crate::coord::error::WriteError;
 use crate::coord::placement::drive::replica_plan::ReplicaPlan;
 use crate::coord::write::ack_tracker::SendTo;
-use crate::coord::write::{WriteOp, WriteStep, WriteSteps};
+use crate::coord::write::{StampNeeds, WriteOp, WriteStep, WriteSteps};
+use crate::coord::{Coordinator, RequestCoordinator};
 use crate::peer::{Body, CallError, OnReply, PeerAnswer, PeerReply, PeerRequest, Refusal, RowList};
 use crate::replica::{StampedRows, WriteFailure};
 use crate::trace::Component;
@@ -81,10 +82,14 @@ impl WriteInFlight {
         mut request: WriteRequest,
     ) {
         coordinator.inject_into_write(&mut request.write);
-        let reads_first = request.write.changes.iter().any(|it| it.reads_first || it.reads_base());
+        let needs = StampNeeds {
+            reads_base: request.write.changes.iter().any(RowChange::reads_base),
+            reads_first: request.write.changes.iter().any(|it| it.reads_first),
+            size_max: coordinator.size_max(&plan, &request.write),
+        };
         let me = coordinator.cluster.me();
         let targets = coordinator.write_targets(&plan);
-        let (op, steps) = WriteOp::start(me, &targets, reads_first);
+        let (op, steps) = WriteOp::start(me, &targets, needs);
         Self::new(coordinator, plan, op, request.deadline, Some(request)).event(|_| steps);
     }
 
@@ -98,7 +103,11 @@ impl WriteInFlight {
         let me = coordinator.cluster.me();
         let targets = coordinator.write_targets(&plan);
         let (op, steps) = WriteOp::start_merge(me, &targets);
-        Self::new(coordinator, plan, op, request.deadline, Some(request)).advance(rows, |_| steps);
+        Self::new(coordinator, plan, op, request.deadline, Some(request)).advance(
+            rows,
+            None,
+            |_| steps,
+        );
     }
 
     /// Sends the rows that this node has stamped, and returns the attempt that tracks them.
@@ -108,7 +117,7 @@ impl WriteInFlight {
         let coordinator = &self.coordinator;
         let now = self.coordinator.clock.now();
         let mut is_late = false;
-        self.advance(&stamped.rows, |state| match &mut state.request {
+        self.advance(&stamped.rows, None, |state| match &mut state.request {
             Some(request) if now < self.deadline => {
                 request.stamped = Some(Arc::clone(stamped));
                 state.op.on_stamped()
@@ -123,10 +132,11 @@ impl WriteInFlight {
         }
         // The client has its timeout, but the rows will be on this disk. The other replicas must
         // get them too.
-        let (op, _) = WriteOp::start(coordinator.cluster.me(), &self.plan.targets, false);
+        let (op, _) =
+            WriteOp::start(coordinator.cluster.me(), &self.plan.targets, StampNeeds::NONE);
         let deadline = now + coordinator.timeouts.write;
         let late = Self::new(coordinator, Arc::clone(&self.plan), op, deadline, None);
-        late.advance(&stamped.rows, |state| state.op.on_stamped());
+        late.advance(&stamped.rows, None, |state| state.op.on_stamped());
         late
     }
 
@@ -150,7 +160,16 @@ impl WriteInFlight {
 
     /// Applies an event to the state machine and executes the resulting steps.
     pub(super) fn event(self: &Arc<Self>, event: impl FnOnce(&mut WriteOp) -> WriteSteps) {
-        self.advance(&[], |state| event(&mut state.op));
+        self.advance(&[], None, |state| event(&mut state.op));
+    }
+
+    /// Like [`Self::event`], at the end of the read that `reader` has made.
+    pub(super) fn event_after_read(
+        self: &Arc<Self>,
+        reader: RequestCoordinator,
+        event: impl FnOnce(&mut WriteOp) -> WriteSteps,
+    ) {
+        self.advance(&[], Some(reader), |state| event(&mut state.op));
     }
 
     /// Gives access to the caller's request. Returns `None` once the attempt has its result.
@@ -206,7 +225,12 @@ impl WriteInFlight {
     }
 
     /// Like [`Self::event`]. `rows` is what the event's send steps send.
-    fn advance(self: &Arc<Self>, rows: &Rows, event: impl FnOnce(&mut State) -> WriteSteps) {
+    fn advance(
+        self: &Arc<Self>,
+        rows: &Rows,
+        mut reader: Option<RequestCoordinator>,
+        event: impl FnOnce(&mut State) -> WriteSteps,
+    ) {
         let mut state = self.state.lock();
         let steps = event(&mut state);
         self.measure(&mut state, &steps);
@@ -224,8 +248,13 @@ impl WriteInFlight {
         let mut outgoing = None;
         for step in steps {
             match step {
-                WriteStep::Read => self.start_first_read(),
+                WriteStep::ReadBase => self.start_read(ReadPurpose::Base),
+                WriteStep::Read => self.start_read(ReadPurpose::Stamp),
                 WriteStep::ReadContested => self.start_read(ReadPurpose::StampAhead),
+                WriteStep::WaitForMemory { bytes } => self.start_wait(reader.take(), bytes),
+                WriteStep::Warn(warning) => {
+                    self.with_request(|request| request.warnings.insert(warning));
+                }
                 WriteStep::Learn => self.start_learn(),
                 WriteStep::Stamp { missed } => self.start_stamp(&missed),
                 WriteStep::Send(send) if send.to == self.coordinator.cluster.me() => {
@@ -313,7 +342,7 @@ impl WriteInFlight {
     }
 
     fn on_response(self: &Arc<Self>, from: HostId, response: &TargetResponse) {
-        self.advance(&[], |state| match response {
+        self.advance(&[], None, |state| match response {
             TargetResponse::Acknowledged => state.op.on_acknowledged(from),
             TargetResponse::Lost => state.op.on_failed(from),
             TargetResponse::Outdated(newer) => {

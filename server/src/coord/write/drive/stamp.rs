@@ -12,7 +12,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::{StreamExt, stream};
 use repair::changes::Cause;
-use repair::version::{Change, Replaceable, VersionVector, WriteWarning, WriteWarnings};
+use repair::version::{Change, Replaceable, VersionVector, WriteWarnings};
 use ring::HostId;
 use schema::{PartitionWrite, ReplicaMutation, RowChange, RowKey, RowRead, Table};
 use tokio::time::Instant;
@@ -42,16 +42,6 @@ const KEY_BYTES_PER_GROUP: usize = 32 << 10;
 const READS_ON_ORDINARY_THREADS: usize = 64;
 
 impl WriteInFlight {
-    /// Reads the bases of the UPDATE statements, and then the rows that other changes replace.
-    pub(super) fn start_first_read(self: &Arc<Self>) {
-        let has_bases = self.has_change(RowChange::reads_base);
-        self.start_read(if has_bases { ReadPurpose::Base } else { ReadPurpose::Stamp });
-    }
-
-    fn has_change(&self, is_wanted: impl Fn(&RowChange) -> bool) -> bool {
-        self.with_request(|request| request.write.changes.iter().any(is_wanted)) == Some(true)
-    }
-
     fn size_max(&self) -> usize {
         self.with_request(|it| self.coordinator.size_max(&self.plan, &it.write))
             .unwrap_or(usize::MAX)
@@ -103,41 +93,30 @@ impl WriteInFlight {
         if let Some(table) = table.filter(|_| coordinator.expected_bytes() > 0) {
             coordinator.replica.note_large_row(table);
         }
-        match self.read_rows(&coordinator, &reads, purpose).await {
-            Err(ReadError::OverLimit { bytes }) => {
-                return self.event(|op| op.on_stamp_failed(&WriteFailure::OverLimit { bytes }));
+        let outcome = match self.read_rows(&coordinator, &reads, purpose).await {
+            Ok(found) if purpose == ReadPurpose::Base => match self.merge_bases(found).await {
+                Ok(()) => Ok(()),
+                Err(failure) => return self.event(|op| op.on_stamp_failed(&failure)),
+            },
+            Ok(found) => {
+                self.with_request(|request| found.hand_over(request));
+                Ok(())
             }
-            found if purpose == ReadPurpose::Base => {
-                let warnings = match self.merge_bases(found.ok()).await {
-                    Ok(warnings) => warnings,
-                    Err(failure) => return self.event(|op| op.on_stamp_failed(&failure)),
-                };
-                self.with_request(|request| request.warnings.insert(warnings));
-                if self.has_change(|change| change.reads_first) {
-                    return self.start_read(ReadPurpose::Stamp);
-                }
-            }
-            Ok(found) => _ = self.with_request(|request| found.hand_over(request)),
-            Err(ReadError::Overloaded) => {
-                return self.event(|op| op.on_stamp_failed(&WriteFailure::Overloaded));
-            }
-            Err(_) => return self.event(|op| op.on_read(false)),
-        }
-        match coordinator.expected_bytes() {
-            0 => self.event(|op| op.on_read(true)),
-            bytes => self.stamp_with_memory(coordinator, bytes * count),
-        }
+            Err(error) => Err(error),
+        };
+        let row_bytes = coordinator.expected_bytes();
+        let large_bytes = (row_bytes > 0).then_some(row_bytes * count);
+        self.event_after_read(coordinator, |op| match purpose {
+            ReadPurpose::Base => op.on_base_read(&outcome, large_bytes),
+            ReadPurpose::Stamp | ReadPurpose::StampAhead => op.on_read(&outcome, large_bytes),
+        });
     }
 
-    /// Merges the rows in which other replicas have more writes. A failed read is only a warning. A
-    /// failed merge is an error, because the local row is then known to be stale.
-    async fn merge_bases(
-        &self,
-        found: Option<FoundRows<'_>>,
-    ) -> Result<WriteWarnings, WriteFailure> {
-        let Some(found) = found else { return Ok(WriteWarning::IncompleteRead.into()) };
+    /// Merges the rows in which other replicas have more writes. A failed merge is an error,
+    /// because the local row is then known to be stale.
+    async fn merge_bases(&self, found: FoundRows<'_>) -> Result<(), WriteFailure> {
+        plant!(self.coordinator.faults, UpdateStaleBase, return Ok(()));
         let mut warnings = WriteWarnings::default();
-        plant!(self.coordinator.faults, UpdateStaleBase, return Ok(warnings));
         let mut newer = Vec::new();
         for (read, first) in found.reads.iter().zip(&found.rows) {
             let Some(first) = first else { continue };
@@ -146,11 +125,11 @@ impl WriteInFlight {
                 newer.push((read.key.as_bytes().clone(), first.row.encode().into()));
             }
         }
-        if newer.is_empty() {
-            return Ok(warnings);
+        if !newer.is_empty() && !self.coordinator.merge_fetched(&self.plan, newer).await? {
+            return Err(WriteFailure::Overloaded);
         }
-        let is_merged = self.coordinator.merge_fetched(&self.plan, newer).await?;
-        if is_merged { Ok(warnings) } else { Err(WriteFailure::Overloaded) }
+        self.with_request(|request| request.warnings.insert(warnings));
+        Ok(())
     }
 
     /// Reads all rows, and then the contested ones again.
@@ -184,24 +163,21 @@ impl WriteInFlight {
         Ok(found)
     }
 
-    /// Waits for the memory for rows of `bytes`, and then stamps.
-    fn stamp_with_memory(self: &Arc<Self>, coordinator: RequestCoordinator, bytes: usize) {
+    /// Waits for the memory for rows of `bytes`. It takes over the share that `reader` has kept.
+    pub(super) fn start_wait(self: &Arc<Self>, reader: Option<RequestCoordinator>, bytes: usize) {
         let table = self.with_request(|request| {
             // Writes that hold a permit while they wait for a larger one could block each other.
             request.permit = None;
             request.write.changes[0].table.id
         });
         let Some(table) = table else { return };
-        // `bytes` is an estimate, so only the stamp can tell that the write is too large.
-        let bytes = bytes.min(self.size_max());
+        let coordinator = reader.unwrap_or_else(|| self.coordinator.for_request(None, 0));
         let this = Arc::clone(self);
         self.coordinator.spawn_heavy(async move {
-            let Some(permit) = coordinator.reserve_for_write(table, bytes, this.deadline).await
-            else {
-                return this.event(|op| op.on_stamp_failed(&WriteFailure::Overloaded));
-            };
-            this.with_request(|request| request.permit = Some(Arc::new(permit)));
-            this.event(|op| op.on_read(true));
+            let permit = coordinator.reserve_for_write(table, bytes, this.deadline).await;
+            let is_reserved = permit.is_some();
+            this.with_request(|request| request.permit = permit.map(Arc::new));
+            this.event(|op| op.on_memory(is_reserved));
         });
     }
 
@@ -300,10 +276,9 @@ impl StampListener for PendingStamp {
             Err(_) if self.is_sent => {
                 self.write.event(|op| op.on_failed(self.write.coordinator.cluster.me()));
             }
-            Err(WriteFailure::OverLimit { bytes })
-                if self.permit.as_ref().is_none_or(|it| it.bytes() < self.write.size_max()) =>
-            {
-                self.write.stamp_with_memory(self.write.coordinator.for_request(None, 0), bytes);
+            Err(WriteFailure::OverLimit { bytes }) => {
+                let reserved = self.permit.as_deref().map(Permit::bytes);
+                self.write.event(|op| op.on_stamp_over_limit(bytes, reserved));
             }
             Err(WriteFailure::Withdrawn) if self.write.is_overdue() => {
                 self.write.event(WriteOp::on_deadline);
