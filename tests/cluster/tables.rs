@@ -1,15 +1,14 @@
 //! Tables that are altered and truncated while they are in use.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Instant;
 
 use anyhow::{Result, ensure};
-use harness::cluster::{READY_LIMIT, settle};
+use harness::cluster::settle;
 use harness::cql::code::{INVALID, UNAVAILABLE};
-use harness::{Client, Cluster, Consistency, Reply, threads, wait};
+use harness::{Client, Cluster, Consistency, Reply, Writer, Writers, threads, wait};
+use parking_lot::Mutex;
 
 const TABLE: &[&str] = &["CREATE TABLE app.t (k int PRIMARY KEY, v text)"];
 
@@ -172,7 +171,7 @@ fn truncate_waits_for_a_paused_node() -> Result<()> {
 
 /// One acknowledged write of a unique row.
 struct Written {
-    key: i32,
+    key: usize,
     began: Instant,
     acknowledged: Instant,
 }
@@ -182,16 +181,22 @@ struct Written {
 #[test]
 fn truncate_removes_earlier_writes_and_keeps_later_ones_under_load() -> Result<()> {
     let cluster = Cluster::builder("truncate-race").start_app(TABLE)?;
-    let nodes = cluster.addresses();
-    let progress: [AtomicBool; 6] = Default::default();
-    let writers = (0_i32..).zip(nodes.iter().cycle()).zip(&progress);
-    let (written, (began, ended)) = threads::beside(
-        |stop| threads::each(writers, |((id, node), flag)| write_until(*node, id, flag, stop)),
-        || truncate_often(nodes[0], &progress),
-    )?;
-    let mut client = Client::connect(nodes[1])?;
+    let writers = Writers::new(6, Consistency::Quorum, cluster.addresses());
+    let written = Mutex::new(Vec::new());
+    let write = |writer: &mut Writer<'_>| {
+        let key = writer.number * 1_000_000 + writer.step;
+        let began = wait::now();
+        // No node is down, so a TRUNCATE must not make a write fail.
+        writer.run(&format!("INSERT INTO app.t (k, v) VALUES ({key}, 'x')"))?;
+        let acknowledged = wait::now();
+        written.lock().push(Written { key, began, acknowledged });
+        Ok(())
+    };
+    let [mut truncator, mut client, _] = cluster.clients()?;
+    let (began, ended) =
+        writers.try_run_while(write, || truncate_often(&mut truncator, &writers))?;
     let mut counts = BTreeMap::<&str, usize>::new();
-    for Written { key, began: write_began, acknowledged } in written.into_iter().flatten() {
+    for Written { key, began: write_began, acknowledged } in written.into_inner() {
         let rows = client.rows(&format!("SELECT v FROM app.t WHERE k = {key}"))?;
         let is_there = rows.count() > 0;
         let place = if acknowledged < began {
@@ -211,45 +216,16 @@ fn truncate_removes_earlier_writes_and_keeps_later_ones_under_load() -> Result<(
 }
 
 /// Truncates several times, and returns when the last TRUNCATE began and ended.
-fn truncate_often(node: IpAddr, progress: &[AtomicBool]) -> Result<(Instant, Instant)> {
-    let mut client = Client::connect(node)?;
+fn truncate_often(client: &mut Client, writers: &Writers) -> Result<(Instant, Instant)> {
     let mut last = None;
     for _ in 0..8 {
         // A write that overlaps three TRUNCATEs is refused, so each writer gets a turn in between.
-        for has_written in progress {
-            has_written.store(false, Ordering::Relaxed);
-            wait::until("a write", READY_LIMIT, || {
-                Ok(has_written.load(Ordering::Relaxed).then_some(()))
-            })?;
-        }
+        writers.wait_requests(1, |_| true)?;
         let began = wait::now();
         client.run("TRUNCATE app.t")?;
         last = Some((began, wait::now()));
     }
+    // The second of these writes begins after the last TRUNCATE.
+    writers.wait_requests(2, |_| true)?;
     Ok(last.expect("there were some"))
-}
-
-fn write_until(
-    node: IpAddr,
-    writer: i32,
-    has_written: &AtomicBool,
-    stop: &AtomicBool,
-) -> Result<Vec<Written>> {
-    let mut client = Client::connect(node)?;
-    let mut written = Vec::new();
-    for number in 0.. {
-        // The last write begins after the last TRUNCATE.
-        let is_last = stop.load(Ordering::Relaxed);
-        let key = writer * 1_000_000 + number;
-        let began = wait::now();
-        let insert = format!("INSERT INTO app.t (k, v) VALUES ({key}, 'x')");
-        // No node is down, so a TRUNCATE must not make a write fail.
-        client.run(&insert)?;
-        written.push(Written { key, began, acknowledged: wait::now() });
-        has_written.store(true, Ordering::Relaxed);
-        if is_last {
-            break;
-        }
-    }
-    Ok(written)
 }

@@ -11,7 +11,6 @@ use std::fs::{self, File};
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
@@ -19,7 +18,7 @@ use harness::cluster::settle;
 use harness::commands::command_on;
 use harness::power::Mounted;
 use harness::wait::Outcome;
-use harness::{Client, Cluster, Node, admin, place, threads, wait};
+use harness::{Client, Cluster, Consistency, Node, Writer, Writers, admin, place, wait};
 
 /// Command timeout, sized for a heavily loaded machine.
 const LIMIT: Duration = Duration::from_mins(3);
@@ -102,22 +101,14 @@ fn fill(client: &mut Client) -> Result<()> {
     Ok(())
 }
 
-/// Writes rows sequentially while `work` runs, and counts the acknowledged ones.
-fn writing<T>(
-    nodes: &[Node],
-    acknowledged: &AtomicUsize,
-    work: impl FnOnce() -> Result<T>,
-) -> Result<T> {
-    let write = |stop: &AtomicBool| {
-        let mut client = nodes[0].client()?;
-        while !stop.load(Ordering::Relaxed) {
-            let row = acknowledged.load(Ordering::Relaxed);
-            client.run(&format!("INSERT INTO app.log (k, v) VALUES ({row}, 'row {row}')"))?;
-            acknowledged.fetch_add(1, Ordering::Relaxed);
-        }
-        anyhow::Ok(())
+/// Writes the rows 0, 1, … of `app.log` through the first node while `work` runs.
+fn writing<T>(cluster: &Cluster, work: impl FnOnce(&Writers) -> Result<T>) -> Result<T> {
+    let writers = Writers::new(1, Consistency::Quorum, cluster.addresses());
+    let write = |writer: &mut Writer<'_>| {
+        let row = writer.step;
+        writer.run(&format!("INSERT INTO app.log (k, v) VALUES ({row}, 'row {row}')"))
     };
-    Ok(threads::beside(write, work)?.1)
+    writers.try_run_while(write, || work(&writers))
 }
 
 /// Starts a restore and kills it once it has saved some progress.
@@ -195,12 +186,9 @@ fn five_nodes_under_load_are_restored_into_three_with_every_version_and_no_delet
         Ok(())
     })?;
     let before = shown(&source.nodes()[0], SHOWN)?;
-    let acknowledged = AtomicUsize::new(0);
-    let promised = writing(source.nodes(), &acknowledged, || {
-        wait::until("writes", LIMIT, || {
-            Ok((acknowledged.load(Ordering::Relaxed) > 100).then_some(()))
-        })?;
-        let promised = acknowledged.load(Ordering::Relaxed);
+    let promised = writing(&source, |writers| {
+        writers.wait_acknowledged(100)?;
+        let promised = writers.acknowledged();
         done(&source.nodes()[2], &["backup", name])?;
         Ok(promised)
     })?;
@@ -447,11 +435,11 @@ fn a_backup_during_joins_has_every_row_or_does_not_look_complete() -> Result<()>
     let mut cluster = builder.set("moves.settle=1s").start_first(3)?;
     cluster.define(DEFINITIONS)?;
     (3..5).try_for_each(|node| cluster.node(node).start())?;
-    let (node, acknowledged) = (&cluster.nodes()[0], AtomicUsize::new(0));
+    let node = &cluster.nodes()[0];
     let (mut whole, mut refused) = (0, 0);
-    writing(cluster.nodes(), &acknowledged, || {
+    writing(&cluster, |writers| {
         for number in 0.. {
-            let promised = acknowledged.load(Ordering::Relaxed);
+            let promised = writers.acknowledged();
             let folder = home.path().join(number.to_string());
             let name = folder.to_str().context("the path is not UTF-8")?;
             let taken = run(node, &["backup", name])?;

@@ -3,16 +3,15 @@
 //! Each write has its own value, which must come in an event that is no repair. `CHANGES_WRITES`
 //! sets the least number of acknowledged writes.
 
-use std::net::IpAddr;
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 use std::{fs, thread};
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 use harness::cluster::{MOVED_WITHIN, READY_LIMIT};
 use harness::python::{self, Python};
-use harness::{Client, Cluster, Consistency, place, wait};
+use harness::{Cluster, Consistency, Writer, Writers, place, threads, wait};
+use parking_lot::Mutex;
 use serde_json::json;
 
 /// The tables, which are named after their conflict modes.
@@ -28,12 +27,11 @@ const SHARES: usize = 6;
 
 const LIMIT: Duration = Duration::from_mins(12);
 
-/// Writers that use all nodes in turn.
+/// The writers, and the values that were acknowledged.
 struct Load {
-    nodes: Vec<IpAddr>,
+    writers: Writers,
     writes_min: usize,
-    acknowledged: AtomicUsize,
-    is_stopped: AtomicBool,
+    values: Mutex<Vec<usize>>,
 }
 
 #[test]
@@ -42,32 +40,28 @@ fn the_python_driver_misses_no_write_through_kills_moves_and_a_lost_disk() -> Re
     let directory = directory.path();
     let mut cluster = start_three_of_six()?;
     let load = Load {
-        nodes: cluster.addresses(),
+        writers: Writers::new(WRITERS, Consistency::Quorum, cluster.addresses()),
         writes_min: wait::count_of("CHANGES_WRITES", 3_000)?,
-        acknowledged: AtomicUsize::new(0),
-        is_stopped: AtomicBool::new(false),
+        values: Mutex::default(),
     };
-    let mut arguments = vec![load.nodes[0].to_string(), directory.display().to_string()];
+    let mut arguments = vec![cluster.addresses()[0].to_string(), directory.display().to_string()];
     arguments.extend(TABLES.map(str::to_owned));
-    thread::scope(|scope| {
-        let consumer = scope.spawn(|| driver.run("changes.py", &arguments, LIMIT));
-        let started = wait::until("the consumer's positions", READY_LIMIT, || {
+    let write_and_disturb = || {
+        wait::until("the consumer's positions", READY_LIMIT, || {
             Ok(directory.join("started").exists().then_some(()))
-        });
-        let load = &load;
-        let writers: Vec<_> = (0..WRITERS).map(|it| scope.spawn(move || load.write(it))).collect();
-        let disturbed = started.and_then(|()| disturb(&mut cluster, load, directory));
-        load.is_stopped.store(true, Ordering::Relaxed);
-        let values = writers.into_iter().flat_map(|it| it.join().expect("no writer panics"));
-        fs::write(directory.join("values"), serde_json::to_vec(&values.collect::<Vec<_>>())?)?;
+        })?;
+        let write = |writer: &mut Writer<'_>| load.write(writer);
+        let disturbed = load.writers.run_while(write, || disturb(&mut cluster, &load, directory));
+        // This file ends the consumer, so it is written after a failure too.
+        fs::write(directory.join("values"), serde_json::to_vec(&*load.values.lock())?)?;
         fs::rename(directory.join("values"), directory.join("acknowledged"))?;
-        let found = consumer.join().expect("the consumer does not panic");
-        let found = found.with_context(|| format!("the faults ended with {disturbed:?}"))?;
-        eprintln!("{:?} writes were acknowledged: {found}", load.acknowledged);
-        ensure!(found["missing"] == json!([]), "{found}");
-        ensure!(found["quiet"] == 0, "the moves have replayed a table: {found}");
-        disturbed
-    })?;
+        disturbed.inspect_err(|error| eprintln!("the faults ended with {error:#}"))
+    };
+    let consume = |_: &_| driver.run("changes.py", &arguments, LIMIT);
+    let (found, ()) = threads::beside(consume, write_and_disturb)?;
+    eprintln!("{}: {found}", load.writers.summary());
+    ensure!(found["missing"] == json!([]), "{found}");
+    ensure!(found["quiet"] == 0, "the moves have replayed a table: {found}");
     cluster.finish()
 }
 
@@ -120,34 +114,23 @@ fn disturb(cluster: &mut Cluster, load: &Load, directory: &Path) -> Result<()> {
 }
 
 impl Load {
-    /// Writes until the load is stopped, and returns the acknowledged values.
-    fn write(&self, writer: usize) -> Vec<usize> {
-        let pause = SPREAD / u32::try_from(self.writes_min / WRITERS + 1).unwrap_or(u32::MAX);
-        let (mut values, mut acknowledged) = ((writer..).step_by(WRITERS), Vec::new());
-        let nodes = self.nodes.iter().cycle().skip(writer);
-        for node in nodes.take_while(|_| !self.is_stopped.load(Ordering::Relaxed)) {
-            thread::sleep(pause);
-            let Ok(mut client) = Client::connect(*node) else { continue };
-            for v in values.by_ref().take(30) {
-                let table = TABLES[v % TABLES.len()];
-                // Without a context, a second write would add a sibling and repeat the first value.
-                let k = if table == "siblings" { v } else { v % KEYS };
-                if client.run(&format!("INSERT INTO app.{table} (k, v) VALUES ({k}, {v})")).is_err()
-                {
-                    break;
-                }
-                acknowledged.push(v);
-                self.acknowledged.fetch_add(1, Ordering::Relaxed);
-                thread::sleep(pause);
-            }
+    /// Writes the next value of a writer, which uses all nodes in turn.
+    fn write(&self, writer: &mut Writer<'_>) {
+        let v = writer.number + WRITERS * writer.step;
+        let table = TABLES[v % TABLES.len()];
+        // Without a context, a second write would add a sibling and repeat the first value.
+        let k = if table == "siblings" { v } else { v % KEYS };
+        if writer.run(&format!("INSERT INTO app.{table} (k, v) VALUES ({k}, {v})")).is_ok() {
+            self.values.lock().push(v);
         }
-        acknowledged
+        if writer.step % 30 == 29 {
+            writer.disconnect();
+        }
+        thread::sleep(SPREAD / u32::try_from(self.writes_min / WRITERS + 1).unwrap_or(u32::MAX));
     }
 
     /// Waits until one more share of the writes is acknowledged.
     fn wait_share(&self) -> Result<()> {
-        let count = || self.acknowledged.load(Ordering::Relaxed);
-        let goal = count() + self.writes_min.div_ceil(SHARES);
-        wait::until("more writes", Duration::from_mins(2), || Ok((count() >= goal).then_some(())))
+        self.writers.wait_acknowledged(self.writes_min.div_ceil(SHARES))
     }
 }

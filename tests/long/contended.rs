@@ -11,10 +11,8 @@ use anyhow::{Context as _, Result, bail, ensure};
 use harness::checkers::latest::LatestRow;
 use harness::checkers::siblings::{Owed, SiblingRow};
 use harness::cql::blob_literal;
-use harness::{Client, Cluster, Consistency, Rows, TestRng, wait};
+use harness::{Client, Cluster, Consistency, Rows, TestRng, Writer, Writers, wait};
 use parking_lot::Mutex;
-
-use crate::writers::{Writer, Writers};
 
 /// The keyspace and the tables.
 pub(crate) const DEFINITIONS: &[&str] = &[

@@ -4,28 +4,20 @@
 //! idempotency key, which it repeats until it succeeds. `COUNTER_KILLS` sets the number of kills.
 
 use std::net::IpAddr;
+use std::sync::atomic::AtomicI64;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicBool, AtomicI64};
-use std::thread;
-use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use harness::cluster::{READY_LIMIT, settle};
-use harness::cql::code::{INVALID, UNAVAILABLE, WRITE_TIMEOUT};
-use harness::{Client, Cluster, Consistency, Reply, TestRng, place, threads, wait};
+use harness::cql::code::{BOOTSTRAPPING, INVALID, OVERLOADED, UNAVAILABLE, WRITE_TIMEOUT};
+use harness::{Cluster, Consistency, Reply, TestRng, Writer, Writers, place, wait};
 
 const TABLE: &str = "CREATE TABLE app.hits (k int PRIMARY KEY, plain counter, keyed counter)";
 
-const CLIENTS: i64 = 50;
+const CLIENTS: usize = 50;
 
 /// Enough rows that the joining node becomes a replica of some.
 const ROWS: usize = 8;
-
-/// The protocol's codes for overloaded and bootstrapping.
-const BUSY: [i32; 2] = [0x1001, 0x1002];
-
-/// The pause after a failed request.
-const BACKOFF: Duration = Duration::from_millis(20);
 
 /// What the clients know about the increments of one counter.
 #[derive(Debug, Default)]
@@ -42,12 +34,6 @@ struct Load {
     keyed: [Tally; ROWS],
     /// The increments with a key that succeeded after an attempt with an uncertain outcome.
     repeated: AtomicI64,
-}
-
-/// One client, which sends each request to a random node.
-struct Session {
-    nodes: Vec<(IpAddr, Option<Client>)>,
-    random: TestRng,
 }
 
 /// The result of one attempt.
@@ -73,7 +59,7 @@ fn increments_count_once_through_kills_a_join_and_a_restore() -> Result<()> {
     let load = Load::default();
 
     load.run_with_kills(&mut cluster, kills / 2, &mut random)?;
-    load.run_while(cluster.addresses(), &mut random, || {
+    load.run_while(cluster.addresses(), || {
         cluster.command(0, &["backup", folder])?;
         cluster.node(3).start()?;
         cluster.wait_settled(4)?;
@@ -104,7 +90,7 @@ impl Load {
     ) -> Result<()> {
         let (actors, uncertain) = (self.check(cluster)?, sum(&self.keyed, |it| &it.uncertain));
         let nodes: Vec<_> = cluster.running().map(harness::Node::address).collect();
-        self.run_while(nodes.clone(), &mut random.split(), || {
+        self.run_while(nodes.clone(), || {
             for _ in 0..kills {
                 self.wait_progress()?;
                 let node = cluster.node(random.below(nodes.len()));
@@ -125,44 +111,34 @@ impl Load {
     }
 
     /// Runs the clients until `events` returns and each has finished its last increment.
-    fn run_while(
-        &self,
-        nodes: Vec<IpAddr>,
-        random: &mut TestRng,
-        events: impl FnOnce() -> Result<()>,
-    ) -> Result<()> {
-        let sessions = std::iter::repeat_n(nodes, CLIENTS.try_into()?).map(|nodes| Session {
-            nodes: nodes.into_iter().map(|node| (node, None)).collect(),
-            random: random.split(),
-        });
-        threads::beside(|stop| threads::each(sessions, |it| self.drive(it, stop)), events)?;
-        Ok(())
+    fn run_while(&self, nodes: Vec<IpAddr>, events: impl FnOnce() -> Result<()>) -> Result<()> {
+        let writers = Writers::new(CLIENTS, Consistency::Quorum, nodes);
+        writers.try_run_while(|writer| self.increment_both(writer), events)
     }
 
-    fn drive(&self, mut session: Session, stop: &AtomicBool) -> Result<()> {
-        while !stop.load(Relaxed) {
-            let row = session.random.below(ROWS);
-            match session.send(&plain_increment(row))? {
-                Outcome::Applied => self.plain[row].acknowledged.fetch_add(1, Relaxed),
-                Outcome::Uncertain => self.plain[row].uncertain.fetch_add(1, Relaxed),
-                Outcome::NotApplied => continue,
-                Outcome::KeyExpired => bail!("an increment without a key was refused for its key"),
-            };
-            self.increment_with_key(&mut session, row)?;
+    fn increment_both(&self, writer: &mut Writer<'_>) -> Result<()> {
+        let row = (writer.number + writer.step) % ROWS;
+        match send(writer, &plain_increment(row))? {
+            Outcome::Applied => self.plain[row].acknowledged.fetch_add(1, Relaxed),
+            Outcome::Uncertain => self.plain[row].uncertain.fetch_add(1, Relaxed),
+            Outcome::NotApplied => return Ok(()),
+            Outcome::KeyExpired => bail!("an increment without a key was refused for its key"),
+        };
+        self.increment_with_key(writer, row)
+    }
+
+    fn increment_with_key(&self, writer: &mut Writer<'_>, row: usize) -> Result<()> {
+        let key = settle("a key", || writer.request(|it| it.idempotency_key("app.hits", row)))?;
+        if writer.step.is_multiple_of(2) {
+            // The next node forwards the increment to the replica that the key names.
+            writer.disconnect();
         }
-        Ok(())
-    }
-
-    fn increment_with_key(&self, session: &mut Session, row: usize) -> Result<()> {
-        let key = settle("a key", || {
-            session.with_node(|client| client.idempotency_key("app.hits", row))?
-        })?;
         let statement = format!(
             "UPDATE app.hits USING IDEMPOTENCY KEY {key} SET keyed = keyed + 1 WHERE k = {row}"
         );
         let mut is_uncertain = false;
         let is_applied = wait::until(&statement, READY_LIMIT, || {
-            let outcome = session.send(&statement)?;
+            let outcome = send(writer, &statement)?;
             is_uncertain |= matches!(outcome, Outcome::Uncertain);
             Ok(match outcome {
                 Outcome::Applied => Some(true),
@@ -179,7 +155,7 @@ impl Load {
     /// Waits for as many further increments with keys as two rounds of all clients make.
     fn wait_progress(&self) -> Result<()> {
         let acknowledged = || sum(&self.keyed, |it| &it.acknowledged);
-        let wanted = acknowledged() + 2 * CLIENTS;
+        let wanted = acknowledged() + 2 * i64::try_from(CLIENTS)?;
         wait::until("increments", READY_LIMIT, || Ok((acknowledged() >= wanted).then_some(())))
     }
 
@@ -225,39 +201,22 @@ impl Load {
     }
 }
 
-impl Session {
-    fn send(&mut self, statement: &str) -> Result<Outcome> {
-        let outcome = match self.with_node(|client| client.query(statement)) {
-            Ok(Ok(Reply::Void)) => return Ok(Outcome::Applied),
-            Ok(Ok(Reply::Refused(refusal))) => match refusal.code {
-                UNAVAILABLE => Outcome::NotApplied,
-                code if BUSY.contains(&code) => Outcome::NotApplied,
-                WRITE_TIMEOUT => Outcome::Uncertain,
-                INVALID if refusal.message.starts_with("the outcome is unknown") => {
-                    Outcome::KeyExpired
-                }
-                _ => bail!("{statement}: {refusal:?}"),
-            },
-            Ok(Ok(reply)) => bail!("{statement}: {reply:?}"),
-            Ok(Err(_)) => Outcome::Uncertain,
-            Err(_) => Outcome::NotApplied,
-        };
-        thread::sleep(BACKOFF);
-        Ok(outcome)
-    }
-
-    /// Runs `request` on a random node. The outer error means that no connection could be opened.
-    fn with_node<T>(
-        &mut self,
-        request: impl FnOnce(&mut Client) -> Result<T>,
-    ) -> Result<Result<T>> {
-        let index = self.random.below(self.nodes.len());
-        let (address, connection) = &mut self.nodes[index];
-        let mut client = connection.take().map_or_else(|| Client::connect(*address), Ok)?;
-        let result = request(&mut client);
-        *connection = result.is_ok().then_some(client);
-        Ok(result)
-    }
+/// Makes one attempt. After a failure, the client changes to the next node.
+fn send(writer: &mut Writer<'_>, statement: &str) -> Result<Outcome> {
+    let Ok(client) = writer.connect() else { return Ok(Outcome::NotApplied) };
+    let outcome = match client.query(statement) {
+        Ok(Reply::Void) => return Ok(Outcome::Applied),
+        Ok(Reply::Refused(refusal)) => match refusal.code {
+            UNAVAILABLE | OVERLOADED | BOOTSTRAPPING => Outcome::NotApplied,
+            WRITE_TIMEOUT => Outcome::Uncertain,
+            INVALID if refusal.message.starts_with("the outcome is unknown") => Outcome::KeyExpired,
+            _ => bail!("{statement}: {refusal:?}"),
+        },
+        Ok(reply) => bail!("{statement}: {reply:?}"),
+        Err(_) => Outcome::Uncertain,
+    };
+    writer.disconnect();
+    Ok(outcome)
 }
 
 /// Keeps the actors of each row's replicas. A former replica adds an actor if a write reaches it

@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use harness::{Client, Cluster, Consistency, Node, Reply, admin, threads};
+use harness::{Client, Cluster, Consistency, Node, Reply, Writer, Writers, admin, threads};
+use parking_lot::Mutex;
 use uuid::Uuid;
 
 const CLIENTS: usize = 8;
@@ -31,10 +31,17 @@ struct Ledger {
 fn eight_clients_change_one_schema_while_each_seed_dies_in_turn() -> Result<()> {
     let mut cluster = Cluster::builder("ddl").shipped_timeouts().start_app(&[])?;
     let nodes = cluster.addresses();
-    let (ledgers, ()) = threads::beside(
-        |stop| threads::each(0..CLIENTS, |client| Ok(change(client, &nodes, stop))),
-        || kill_in_turn(&mut cluster),
-    )?;
+    let ledgers: [Mutex<Ledger>; CLIENTS] = Default::default();
+    let step = |writer: &mut Writer<'_>| {
+        let name = format!("own_{}_{}", writer.number, writer.step);
+        let step = writer.step;
+        let mut ledger = ledgers[writer.number].lock();
+        // A kill may break the connection.
+        let _ = writer.request(|client| change(client, name, step, &mut ledger));
+    };
+    let writers = Writers::new(CLIENTS, Consistency::Quorum, nodes.clone());
+    writers.run_while(step, || kill_in_turn(&mut cluster))?;
+    let ledgers = ledgers.map(Mutex::into_inner);
     cluster.wait_schema()?;
     let created: usize = ledgers.iter().map(|ledger| ledger.created.len()).sum();
     let dropped: usize = ledgers.iter().map(|ledger| ledger.dropped.len()).sum();
@@ -56,35 +63,8 @@ fn kill_in_turn(cluster: &mut Cluster) -> Result<()> {
     Ok(())
 }
 
-/// Runs one client: repeatedly creates a private table, races for a shared one and drops an old
-/// one.
-fn change(client: usize, nodes: &[IpAddr], stop: &AtomicBool) -> Ledger {
-    let mut ledger = Ledger::default();
-    let mut connection: Option<Client> = None;
-    let mut step = 0_usize;
-    while !stop.load(Ordering::Relaxed) {
-        let Some(connected) = connection.as_mut() else {
-            connection = Client::connect(nodes[(client + step) % nodes.len()]).ok();
-            step += 1;
-            thread::sleep(Duration::from_millis(20));
-            continue;
-        };
-        let done = one_step(connected, client, step, &mut ledger);
-        if done.is_err() {
-            connection = None;
-        }
-        step += 1;
-    }
-    ledger
-}
-
-fn one_step(
-    connection: &mut Client,
-    client: usize,
-    step: usize,
-    ledger: &mut Ledger,
-) -> Result<()> {
-    let name = format!("own_{client}_{step}");
+/// Creates the private table `name`, races for a shared one, and drops an old one.
+fn change(connection: &mut Client, name: String, step: usize, ledger: &mut Ledger) -> Result<()> {
     ledger.tried.insert(name.clone());
     let create = format!("CREATE TABLE app.{name} (k int PRIMARY KEY)");
     if matches!(connection.query(&create)?, Reply::SchemaChange) {

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use harness::cql::blob_literal;
-use harness::{Client, Cluster, Consistency, admin, threads, wait};
+use harness::{Client, Cluster, Consistency, Writer, Writers, admin, threads, wait};
+use parking_lot::Mutex;
 
 const TABLES: &[&str] = &[
     "CREATE TABLE app.siblings (p int, part int, PRIMARY KEY (p))",
@@ -14,60 +15,57 @@ const TABLES: &[&str] = &[
 ];
 
 /// Number of concurrent clients, and of CQL partitions that a batch writes in each table.
-const CLIENTS: i32 = 16;
-const PARTS: i32 = 6;
+const CLIENTS: usize = 16;
+const PARTS: usize = 6;
 
 /// How often the coordinator is killed at least.
-const KILLS: i32 = 2;
+const KILLS: usize = 2;
 
 /// A kill may come at a moment when no batch is logged, so a test tries this often.
-const KILLS_MAX: i32 = 12;
+const KILLS_MAX: usize = 12;
 
 /// Deadline for all batches to complete. Replay starts after 5 s; the rest is for a busy machine.
 const WHOLE: Duration = Duration::from_secs(40);
 
-/// Writes batches until one fails, and returns the numbers of the acknowledged ones.
-fn write(mut client: Client, first: i32, level: Consistency) -> Vec<i32> {
-    let mut acknowledged = Vec::new();
-    for batch in first.. {
-        let insert = |part: i32| {
-            let p = batch * PARTS + part;
-            ["siblings", "cells"]
-                .map(|table| format!("INSERT INTO app.{table} (p, part) VALUES ({p}, {part});"))
-                .concat()
-        };
-        let inserts: String = (0..PARTS).map(insert).collect();
-        if client.run_at(&format!("BEGIN BATCH {inserts} APPLY BATCH"), level).is_err() {
-            break;
-        }
-        acknowledged.push(batch);
-    }
-    acknowledged
+/// Returns the statement of the batch with this number.
+fn statement_of(batch: usize) -> String {
+    let insert = |part: usize| {
+        let p = batch * PARTS + part;
+        ["siblings", "cells"]
+            .map(|table| format!("INSERT INTO app.{table} (p, part) VALUES ({p}, {part});"))
+            .concat()
+    };
+    let inserts: String = (0..PARTS).map(insert).collect();
+    format!("BEGIN BATCH {inserts} APPLY BATCH")
 }
 
 /// How many rows each batch has, over both tables; siblings count as rows.
-fn found(client: &mut Client) -> Result<BTreeMap<i32, i32>> {
+fn found(client: &mut Client) -> Result<BTreeMap<usize, usize>> {
     let mut found = BTreeMap::new();
     for table in ["siblings", "cells"] {
         for p in client.rows(&format!("SELECT p FROM app.{table}"))?.shown()? {
-            *found.entry(p.parse::<i32>()? / PARTS).or_default() += 1;
+            *found.entry(p.parse::<usize>()? / PARTS).or_default() += 1;
         }
     }
     Ok(found)
 }
 
 /// Kills the first node while clients write batches through it. Returns the acknowledged batches.
-fn write_and_kill(cluster: &mut Cluster, kill: i32, level: Consistency) -> Result<Vec<i32>> {
-    let clients = (0..CLIENTS).map(|_| cluster.node(0).client()).collect::<Result<Vec<_>>>()?;
-    let first = move |client: i32| (kill * CLIENTS + client) * 100_000;
-    let write = |(number, client)| Ok(write(client, first(number), level));
+fn write_and_kill(cluster: &mut Cluster, kill: usize, level: Consistency) -> Result<Vec<usize>> {
+    let writers = Writers::new(CLIENTS, level, vec![cluster.addresses()[0]]);
+    let acknowledged = Mutex::new(Vec::new());
+    let write = |writer: &mut Writer<'_>| {
+        let batch = (kill * CLIENTS + writer.number) * 100_000 + writer.step;
+        if writer.run(&statement_of(batch)).is_ok() {
+            acknowledged.lock().push(batch);
+        }
+    };
     let kill_later = || {
         thread::sleep(Duration::from_millis(700));
         cluster.node(0).kill()
     };
-    let (acknowledged, ()) =
-        threads::beside(|_| threads::each((0..).zip(clients), write), kill_later)?;
-    Ok(acknowledged.concat())
+    writers.run_while(write, kill_later)?;
+    Ok(acknowledged.into_inner())
 }
 
 fn check_none_waits(cluster: &Cluster) -> Result<()> {

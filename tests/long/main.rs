@@ -50,4 +50,3 @@ mod staleness;
 mod tail;
 mod timing;
 mod upgrade;
-mod writers;

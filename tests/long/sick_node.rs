@@ -4,10 +4,8 @@
 //! and check every read against the history of the writes.
 
 use std::collections::BTreeSet;
-use std::net::IpAddr;
-use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::atomic::Ordering::SeqCst;
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize};
+use std::sync::atomic::{AtomicBool, AtomicI64};
 use std::thread;
 use std::time::Duration;
 
@@ -18,7 +16,7 @@ use harness::checkers::table::{FoundRows, RowChange, RowKey, TableHistory};
 use harness::cluster::READY_LIMIT;
 use harness::cql::{Ask, blob_literal, frame_bytes, query_body};
 use harness::sickness::Sickness;
-use harness::{Client, Cluster, Consistency, Node, TestRng, wait};
+use harness::{Client, Cluster, Consistency, Node, TestRng, Writer, Writers, wait};
 use parking_lot::Mutex;
 
 const NODES: usize = 5;
@@ -40,15 +38,12 @@ struct Load {
     /// The clustering key of their rows.
     row: usize,
     histories: [Mutex<TableHistory>; MODES.len()],
-    /// The successful steps of the clients of each node.
-    steps: [[AtomicUsize; MODES.len()]; NODES],
     /// Orders the events of the histories.
     ticks: AtomicI64,
     /// Whether requests through the healthy nodes must succeed.
     is_strict: AtomicBool,
     /// Whether the victim's LWW writes may win against later ones.
     is_clock_wrong: AtomicBool,
-    is_over: AtomicBool,
     problems: Mutex<Vec<String>>,
 }
 
@@ -107,18 +102,17 @@ fn a_full_disk_warns_once_of_metadata_that_it_cannot_store() -> Result<()> {
 
 impl Load {
     fn run(&self, cluster: &Cluster, sickness: Sickness) -> Result<()> {
-        let mut random = TestRng::new("the clients");
-        thread::scope(|scope| {
-            for (node, address) in cluster.addresses().into_iter().enumerate() {
-                for table in 0..MODES.len() {
-                    let random = random.split();
-                    scope.spawn(move || self.run_client(node, address, table, random));
-                }
-            }
-            let outcome = catch_unwind(AssertUnwindSafe(|| self.disturb(cluster, sickness)));
-            self.is_over.store(true, SeqCst);
-            outcome.unwrap_or_else(|panic| resume_unwind(panic))
-        })?;
+        let writers = Writers::new(NODES * MODES.len(), Consistency::Quorum, cluster.addresses());
+        let writers = writers.pinned();
+        let random = Mutex::new(TestRng::new("the clients"));
+        let step = |writer: &mut Writer<'_>| {
+            let random = random.lock().split();
+            self.step(writer, random);
+            Ok(())
+        };
+        let disturbed = writers.try_run_while(step, || self.disturb(cluster, sickness, &writers));
+        // A failed request explains a lack of progress.
+        self.check().and(disturbed)?;
         let mut client = cluster.nodes()[VICTIM].client()?;
         for table in 0..MODES.len() {
             for partition in 0..=PARTITIONS {
@@ -128,10 +122,10 @@ impl Load {
         self.check()
     }
 
-    fn disturb(&self, cluster: &Cluster, sickness: Sickness) -> Result<()> {
+    fn disturb(&self, cluster: &Cluster, sickness: Sickness, writers: &Writers) -> Result<()> {
         let victim = &cluster.nodes()[VICTIM];
         let mut early_client = victim.client()?;
-        self.wait_for_steps(5, None)?;
+        writers.wait_requests(5, |_| true)?;
         sickness.begin(victim)?;
         let began = wait::now();
         if sickness == Sickness::Pause {
@@ -141,7 +135,7 @@ impl Load {
         sickness.begin(victim)?;
         self.is_strict.store(true, SeqCst);
         self.write_last_partition(&cluster.nodes()[0])?;
-        self.wait_for_steps(STEPS, Some(VICTIM).filter(|_| sickness == Sickness::Pause))?;
+        writers.wait_requests(STEPS, |it| sickness != Sickness::Pause || it % NODES != VICTIM)?;
         match sickness {
             Sickness::Pause => thread::sleep(PAUSE.saturating_sub(began.elapsed())),
             Sickness::FullDisk(_) => ensure!(victim.log()?.contains("is_full=true")),
@@ -160,7 +154,7 @@ impl Load {
             Ok((log.rfind("the disk is sick") <= log.rfind("the disk has recovered")).then_some(()))
         })?;
         cluster.wait_alive()?;
-        self.wait_for_steps(STEPS, None)
+        writers.wait_requests(STEPS, |_| true)
     }
 
     /// Sends writes that are not in the histories, because the node must never execute them.
@@ -182,45 +176,30 @@ impl Load {
         (0..MODES.len()).try_for_each(|table| self.write(&mut client, table, key, false))
     }
 
-    /// Waits for `count` successful steps of each client, apart from those of one node.
-    fn wait_for_steps(&self, count: usize, except: Option<usize>) -> Result<()> {
-        let nodes = (0..NODES).filter(|node| Some(*node) != except);
-        let steps = nodes.flat_map(|node| &self.steps[node]);
-        let goals: Vec<_> = steps.map(|it| (it, it.load(SeqCst) + count)).collect();
-        wait::until("the clients' progress", READY_LIMIT, || {
-            self.check()?;
-            Ok(goals.iter().all(|(steps, goal)| steps.load(SeqCst) >= *goal).then_some(()))
-        })
-    }
-
     fn check(&self) -> Result<()> {
         let problems = self.problems.lock();
         ensure!(problems.is_empty(), "{problems:#?}");
         Ok(())
     }
 
-    fn run_client(&self, node: usize, address: IpAddr, table: usize, mut random: TestRng) {
-        let mut connection = None;
-        while !self.is_over.load(SeqCst) {
-            let must_succeed = node != VICTIM && self.is_strict.load(SeqCst);
-            let mut partition = random.below(PARTITIONS);
-            if node == VICTIM && MODES[table] == "lww" && self.is_clock_wrong.load(SeqCst) {
-                // No row is written twice with timestamps that may be wrong.
-                partition = PARTITIONS + 1 + self.steps[node][table].load(SeqCst);
-            }
-            let client = connection.take().map_or_else(|| Client::connect(address), Ok);
-            let outcome = client.and_then(|mut client| {
-                self.read(&mut client, table, partition, ["=", ">="][random.below(2)])?;
-                self.write(&mut client, table, (partition, self.row), random.below(5) == 0)?;
-                connection = Some(client);
-                self.steps[node][table].fetch_add(1, SeqCst);
-                Ok(())
-            });
-            if must_succeed && let Err(error) = outcome {
-                self.problems.lock().push(format!("through node {node}: {error:#}"));
-            }
-            thread::sleep(THINK);
+    /// Reads and writes a row of the client's table through the client's node.
+    fn step(&self, writer: &mut Writer<'_>, mut random: TestRng) {
+        let node = writer.number % NODES;
+        let table = writer.number / NODES;
+        let must_succeed = node != VICTIM && self.is_strict.load(SeqCst);
+        let mut partition = random.below(PARTITIONS);
+        if node == VICTIM && MODES[table] == "lww" && self.is_clock_wrong.load(SeqCst) {
+            // No row is written twice with timestamps that may be wrong.
+            partition = PARTITIONS + 1 + writer.step;
         }
+        let outcome = writer.request(|client| {
+            self.read(client, table, partition, ["=", ">="][random.below(2)])?;
+            self.write(client, table, (partition, self.row), random.below(5) == 0)
+        });
+        if must_succeed && let Err(error) = outcome {
+            self.problems.lock().push(format!("through node {node}: {error:#}"));
+        }
+        thread::sleep(THINK);
     }
 
     fn write(&self, client: &mut Client, table: usize, key: RowKey, deletes: bool) -> Result<()> {

@@ -39,3 +39,36 @@ SELECT similarity_cosine(v, v) FROM t;
 --! 2200 similarity_cosine() takes only non-zero vectors
 SELECT similarity_euclidean(v, [1.0]) FROM t;
 --! 2200 similarity_euclidean() takes two vectors of the same dimensions
+
+-- A syntax error names its position, or what was found or expected there.
+SELECT
+* FORM t;
+--! 2000 line 2:3: expected
+SELECT * FROM t WHERE k 1;
+--! 2000 found `1`
+SELECT * FROM t WHERE k =;
+--! 2000 expected
+SELECT * FROM t LIMIT many;
+--! 2000 many
+INSERT INTO t (k, c VALUES (1, 1);
+--! 2000 VALUES
+INSERT INTO t (k, c) VALUES (1, 1) USING CONTEXT;
+--! 2000 expected
+DELETE app.t WHERE k = 1;
+--! 2000 line 1:
+CREATE TABLE x (k int PRIMARY KEY;
+--! 2000 expected
+
+-- A missing value, an unknown column in a condition, and a feature that Starling lacks.
+SELECT * FROM t WHERE k = ?;
+--! 2200 bind
+UPDATE t SET n = 1 WHERE k = 1 AND c = 1 IF nosuch = 1;
+--! 2200 nosuch
+CREATE TRIGGER w ON t USING 'a';
+--! 2200 TRIGGER
+
+-- A level that the statement cannot have.
+SELECT * FROM t WHERE k = 1 USING CONSISTENCY ANY;
+--! 2200 ANY
+SELECT * FROM t WHERE k IN (1, 2) USING CONSISTENCY SERIAL;
+--! 2200 SERIAL

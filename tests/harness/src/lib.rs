@@ -4,6 +4,7 @@
 //! ```text
 //! tests/*.rs --> Cluster --> Node: a child process, a data directory and a log
 //!            \-> Client: one connection to one node, so a test chooses its coordinator
+//!            \-> Writers: clients that keep writing while a test injects faults
 //!            \-> python, scylla: unmodified drivers
 //!            \-> cassandra: a real Cassandra node, as the source of an import
 //!            \-> terminal: an interactive shell
@@ -58,6 +59,7 @@ mod transient;
 pub mod trend;
 pub mod tunnel;
 pub mod wait;
+mod writers;
 
 pub use advice::Advice;
 pub use cluster::{Cluster, Node};
@@ -69,3 +71,4 @@ pub use random::TestRng;
 pub use secret::TestSecret;
 pub use terminal::Terminal;
 pub use types::Consistency;
+pub use writers::{Writer, Writers};

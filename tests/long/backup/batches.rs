@@ -1,12 +1,11 @@
 //! Backups that are taken while logged batches are written.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
 
 use anyhow::{Result, ensure};
-use harness::{Cluster, Node, Reply, place, threads, wait};
+use harness::{Cluster, Consistency, Node, Writer, Writers, place};
 
-use super::{LIMIT, done};
+use super::done;
 
 const WRITERS: usize = 6;
 const BACKUPS: usize = 4;
@@ -16,24 +15,14 @@ const PARTITIONS: usize = 5;
 
 const TABLES: [&str; 2] = ["siblings", "lww"];
 
-/// Writes batches with unique ids until `stop` is set.
-fn write_batches(node: &Node, next: &AtomicI32, stop: &AtomicBool) -> Result<()> {
-    let mut client = node.client()?;
-    while !stop.load(Ordering::Relaxed) {
-        let id = next.fetch_add(1, Ordering::Relaxed);
-        let inserts = TABLES.iter().flat_map(|table| {
-            (0..PARTITIONS)
-                .map(move |p| format!("INSERT INTO app.{table} (id, p) VALUES ({id}, {p});"))
-        });
-        let inserts = inserts.collect::<Vec<_>>().concat();
-        // A batch that times out must be whole or absent too.
-        if let Reply::Refused(refusal) =
-            client.query(&format!("BEGIN BATCH {inserts} APPLY BATCH"))?
-        {
-            eprintln!("batch {id}: {}", refusal.message);
-        }
-    }
-    Ok(())
+/// Writes a batch with a unique id. A batch that times out must be whole or absent too.
+fn write_batch(writer: &mut Writer<'_>) {
+    let id = writer.number + WRITERS * writer.step;
+    let inserts = TABLES.iter().flat_map(|table| {
+        (0..PARTITIONS).map(move |p| format!("INSERT INTO app.{table} (id, p) VALUES ({id}, {p});"))
+    });
+    let inserts: String = inserts.collect();
+    writer.write(&format!("BEGIN BATCH {inserts} APPLY BATCH"));
 }
 
 /// Returns the number of rows of each batch in both tables of a keyspace.
@@ -62,18 +51,13 @@ fn every_logged_batch_is_restored_whole_or_not_at_all() -> Result<()> {
         )])?;
     }
     let nodes = cluster.nodes();
-    let next = &AtomicI32::new(0);
-    let writers = nodes.iter().cycle().take(WRITERS);
+    let writers = Writers::new(WRITERS, Consistency::Quorum, cluster.addresses());
     let back_up = |number: usize| {
-        let wanted = next.load(Ordering::Relaxed) + 20;
-        let is_reached = || Ok((next.load(Ordering::Relaxed) >= wanted).then_some(()));
-        wait::until("more batches", LIMIT, is_reached)?;
+        writers.wait_acknowledged(20)?;
         done(&nodes[number % nodes.len()], &["backup", &folder(number)]).map(drop)
     };
-    threads::beside(
-        |stop| threads::each(writers, |node| write_batches(node, next, stop)),
-        || (0..BACKUPS).try_for_each(back_up),
-    )?;
+    writers.run_while(write_batch, || (0..BACKUPS).try_for_each(back_up))?;
+    eprintln!("{}", writers.summary());
     for number in 0..BACKUPS {
         let (folder, keyspace) = (folder(number), format!("copy{number}"));
         if number % 2 == 0 {

@@ -6,13 +6,11 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use harness::Consistency;
 use harness::checkers::WriteOutcome;
 use harness::compose::Compose;
 use harness::cql::code::{BOOTSTRAPPING, OVERLOADED, UNAVAILABLE, WRITE_TIMEOUT};
+use harness::{Consistency, Writer, Writers};
 use parking_lot::Mutex;
-
-use crate::writers::{Writer, Writers};
 
 /// Errors that a down or slow replica explains.
 const EXPLAINED: [i32; 4] = [UNAVAILABLE, OVERLOADED, BOOTSTRAPPING, WRITE_TIMEOUT];

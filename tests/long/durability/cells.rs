@@ -6,11 +6,10 @@ use std::collections::BTreeMap;
 
 use anyhow::Result;
 use harness::checkers::latest::LatestRow;
-use harness::{Client, TestRng, wait};
+use harness::{Client, TestRng, Writer, wait};
 use parking_lot::Mutex;
 
 use super::load::read_back;
-use crate::writers::Writer;
 
 /// The table that they write to.
 pub(crate) const TABLE: &str = "CREATE TABLE app.cells \

@@ -4,11 +4,10 @@
 use anyhow::{Result, ensure};
 use harness::checkers::WriteOutcome;
 use harness::cql::Ask;
-use harness::{Client, Cluster, Consistency, History, Node, Rows};
+use harness::{Client, Cluster, Consistency, History, Node, Rows, Writer, Writers};
 use parking_lot::Mutex;
 
 use super::cells::{self, CellLoad};
-use crate::writers::{Writer, Writers};
 
 /// How many clients write at once.
 pub(crate) const WRITERS: usize = 64;

@@ -6,10 +6,9 @@
 
 use anyhow::{Result, bail};
 use harness::ledger::Ledger;
-use harness::{Cluster, Tear, TestRng, wait};
+use harness::{Cluster, Tear, TestRng, Writers, wait};
 
 use super::load::{define, verify, write_while, wrong};
-use crate::writers::Writers;
 
 /// Number of power cuts in each test.
 const CUTS: usize = 5;

@@ -5,10 +5,9 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use harness::{Cluster, Consistency, threads, wait};
+use harness::{Cluster, Consistency, Writer, Writers, threads, wait};
 
 use super::{DEFINITIONS, assert_all_live_on, hosts, wait_all_up};
-use crate::writers::{Writer, Writers};
 
 /// Duration of the load. `SATURATION_S` overrides it.
 const BUSY: Duration = Duration::from_secs(20);

@@ -16,14 +16,13 @@ use harness::checkers::table::{RowChange, RowKey};
 use harness::cluster::settle;
 use harness::cql::blob_literal;
 use harness::cql::code::SERVER_ERROR;
-use harness::{Client, Cluster, Consistency, TestRng, wait};
+use harness::{Client, Cluster, Consistency, TestRng, Writer, Writers, wait};
 use parking_lot::Mutex;
 
 use super::deck::Deck;
 use super::operations::define;
 use super::tables::{GROUPS, PARTITIONS, Query, ROWS, Table, Usage, keys_of, tick};
 use crate::contended;
-use crate::writers::{Writer, Writers};
 
 const CLIENTS: usize = 6;
 
