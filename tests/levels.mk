@@ -33,7 +33,6 @@ MAIN_PATHS := \
     restores::the_manual_undoes \
     security::driver::the_driver_logs_in \
     shell::materialized_views::a_view \
-    shell::operators::a_playground_serves \
     shell::operators::only_an_unoptimized \
     shell::transcripts::merge_tables_and_counters \
     shell::transcripts::siblings_are_marked \

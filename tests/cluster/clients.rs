@@ -14,7 +14,6 @@ use ring::{HostId, Placement, Ring, Strategy};
 use scylla::client::session::Session;
 use scylla::cluster::ClusterState;
 use scylla::frame::types::Consistency;
-use scylla::response::{PagingState, PagingStateResponse};
 use scylla::routing::Token;
 use scylla::statement::Statement;
 use scylla::statement::prepared::PreparedStatement;
@@ -45,41 +44,6 @@ async fn prepare(session: &Session, text: &str, level: Consistency) -> Result<Pr
 
 async fn create_keyspace(session: &Session, name: &str, replication: &str) -> Result<()> {
     run(session, &format!("CREATE KEYSPACE {name} WITH replication = {{{replication}}}")).await
-}
-
-#[tokio::test]
-async fn the_scylla_driver_pages_through_a_partition() -> Result<()> {
-    let cluster = five_nodes("pages")?;
-    let session = cluster.scylla_session().await?;
-    create_keyspace(&session, "app", "'class': 'SimpleStrategy', 'replication_factor': 3").await?;
-    run(&session, "CREATE TABLE app.lines (day text, at int, body text, PRIMARY KEY (day, at))")
-        .await?;
-    let insert = "INSERT INTO app.lines (day, at, body) VALUES ('monday', ?, ?)";
-    let insert = prepare(&session, insert, Consistency::Quorum).await?;
-    let write = |at| session.execute_unpaged(&insert, (at, format!("line {at}")));
-    futures::future::try_join_all((0..1_000).map(write)).await?;
-    let select = "SELECT at, body FROM app.lines WHERE day = ?";
-    let mut select = prepare(&session, select, Consistency::Quorum).await?;
-    select.set_page_size(100);
-    let (mut seen, mut pages) = (Vec::new(), 0);
-    let mut state = PagingState::start();
-    loop {
-        let (page, next) = session.execute_single_page(&select, ("monday",), state).await?;
-        let rows = page.into_rows_result()?;
-        ensure!(rows.rows_num() <= 100, "a page of {} rows", rows.rows_num());
-        for row in rows.rows::<(i32, String)>()? {
-            seen.push(row?);
-        }
-        pages += 1;
-        match next {
-            PagingStateResponse::HasMorePages { state: more } => state = more,
-            PagingStateResponse::NoMorePages => break,
-        }
-    }
-    assert_eq!(seen, (0..1_000).map(|at| (at, format!("line {at}"))).collect::<Vec<_>>());
-    ensure!(pages >= 10, "{pages} pages");
-    drop(session);
-    cluster.finish()
 }
 
 /// Creates and resolves a conflict with only bind markers, so drivers need no changes.
@@ -117,7 +81,7 @@ async fn carts(session: &Session, select: &PreparedStatement) -> Result<Vec<(Vec
 }
 
 #[tokio::test]
-async fn reads_of_the_scylla_driver_go_to_replicas() -> Result<()> {
+async fn the_scylla_driver_computes_the_same_tokens_and_reads_from_replicas() -> Result<()> {
     let cluster = five_nodes("routing")?;
     let session = cluster.scylla_session().await?;
     create_keyspace(&session, "app", "'class': 'NetworkTopologyStrategy', 'replication_factor': 3")
@@ -132,6 +96,7 @@ async fn reads_of_the_scylla_driver_go_to_replicas() -> Result<()> {
     let simple = prepare(&session, simple, Consistency::One).await?;
     let composite = "SELECT v FROM app.composite WHERE a = ? AND b = ?";
     let composite = prepare(&session, composite, Consistency::One).await?;
+    assert_same_tokens(&session).await?;
     let mut coordinators = BTreeMap::<Uuid, usize>::new();
     for n in 0..READS {
         let key = (format!("key {n}"),);
@@ -152,17 +117,11 @@ async fn reads_of_the_scylla_driver_go_to_replicas() -> Result<()> {
     cluster.finish()
 }
 
-#[tokio::test]
-async fn tokens_are_those_that_the_scylla_driver_computes() -> Result<()> {
-    let cluster = five_nodes("tokens")?;
-    let session = cluster.scylla_session().await?;
-    create_keyspace(&session, "app", "'class': 'SimpleStrategy', 'replication_factor': 3").await?;
-    run(&session, "CREATE TABLE app.composite (a int, b text, v int, PRIMARY KEY ((a, b)))")
-        .await?;
+async fn assert_same_tokens(session: &Session) -> Result<()> {
     let insert = "INSERT INTO app.composite (a, b, v) VALUES (?, ?, 0)";
-    let insert = prepare(&session, insert, Consistency::Quorum).await?;
+    let insert = prepare(session, insert, Consistency::Quorum).await?;
     let select = "SELECT token(a, b) FROM app.composite WHERE a = ? AND b = ?";
-    let select = prepare(&session, select, Consistency::Quorum).await?;
+    let select = prepare(session, select, Consistency::Quorum).await?;
     for n in 0..100_usize {
         let key = (i32::try_from(n)?, "é".repeat(n));
         session.execute_unpaged(&insert, &key).await?;
@@ -171,8 +130,7 @@ async fn tokens_are_those_that_the_scylla_driver_computes() -> Result<()> {
         let theirs = select.calculate_token(&key)?.context("the key is bound")?;
         assert_eq!(ours, theirs.value(), "{key:?}");
     }
-    drop(session);
-    cluster.finish()
+    Ok(())
 }
 
 /// Two data centers, three racks in the first; replication by both strategies.

@@ -53,6 +53,15 @@ fn with_one_of_three_down_quorum_works_and_all_is_unavailable() -> Result<()> {
         assert_unavailable(&mut client, Consistency::Three, 3, 2)?;
         assert_eq!(read(&mut client, -1, Consistency::Quorum)?, [""; 0], "nothing was written");
     }
+
+    // The level of a statement overrides that of the request.
+    let mut client = cluster.node(0).client()?;
+    let insert = "INSERT INTO app.t (k, v) VALUES (0, 'v0') USING CONSISTENCY";
+    client.run_at(&format!("{insert} ONE"), Consistency::All)?;
+    let refusal = client.refusal_at(&format!("{insert} ALL"), Consistency::One)?;
+    assert_eq!((refusal.code, refusal.counts), (UNAVAILABLE, Some((3, 2))));
+    let select = "SELECT v FROM app.t WHERE k = 0 USING CONSISTENCY QUORUM";
+    assert_eq!(client.rows_at(select, Consistency::All)?.texts("v")?, ["v0"]);
     cluster.finish()
 }
 
@@ -93,20 +102,5 @@ fn quorum_reads_see_quorum_writes_through_every_coordinator_with_any_node_down()
         cluster.bring_up(away)?;
         cluster.wait_alive()?;
     }
-    cluster.finish()
-}
-
-#[test]
-fn the_level_of_a_statement_overrides_that_of_the_request() -> Result<()> {
-    let mut cluster = Cluster::builder("override").start_app(TABLE)?;
-    cluster.take_down(2)?;
-    let mut client = cluster.node(0).client()?;
-    let insert = "INSERT INTO app.t (k, v) VALUES (1, 'v1') USING CONSISTENCY";
-    client.run_at(&format!("{insert} ONE"), Consistency::All)?;
-    let refusal = client.refusal_at(&format!("{insert} ALL"), Consistency::One)?;
-    assert_eq!((refusal.code, refusal.counts), (UNAVAILABLE, Some((3, 2))));
-    let select = "SELECT v FROM app.t WHERE k = 1 USING CONSISTENCY";
-    let rows = client.rows_at(&format!("{select} QUORUM"), Consistency::All)?;
-    assert_eq!(rows.texts("v")?, ["v1"]);
     cluster.finish()
 }

@@ -9,7 +9,6 @@ mod newcomers;
 mod operators;
 mod playground;
 mod results;
-mod tracing;
 mod transcripts;
 mod tunnels;
 mod tutorial;

@@ -2,7 +2,6 @@
 //!
 //! Three nodes, replication factor 3, QUORUM unless a test says otherwise.
 
-mod conflicts;
 mod contexts;
 mod crowd;
 mod deletes;
@@ -10,7 +9,7 @@ mod limits;
 mod lost_answers;
 mod pages;
 mod partial_reads;
-mod returning;
+mod unwritten;
 mod updates;
 mod warnings;
 

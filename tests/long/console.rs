@@ -10,7 +10,6 @@ use std::process::Output;
 
 use anyhow::{Result, ensure};
 use harness::browser::Browser;
-use harness::cluster::settle;
 use harness::{Cluster, admin, place};
 use serde_json::json;
 
@@ -78,32 +77,6 @@ fn a_page_whose_name_is_made_to_lead_to_a_node_reads_nothing_of_it() -> Result<(
         let answer = std::process::Command::new("curl").args(program).output()?;
         ensure!(answer.status.success(), "{path}: {answer:?}");
     }
-    cluster.finish()
-}
-
-#[test]
-fn a_terminal_shows_what_dead_nodes_mean_and_the_exit_says_that_something_is_wrong() -> Result<()> {
-    let mut cluster = Cluster::builder("status").nodes(3).start()?;
-    cluster.define(DEFINITIONS)?;
-    let node = cluster.node(0).address();
-    settle("a status with all nodes up", || {
-        let well = starling(node, &["status"])?;
-        ensure!(well.status.success(), "{well:?}");
-        Ok(())
-    })?;
-    ensure!(starling(node, &["status", "--ready"])?.stdout == b"ready\n");
-    cluster.node(2).kill()?;
-    let ill = settle("the status to name the down node", || {
-        let ill = starling(node, &["status"])?;
-        ensure!(ill.status.code() == Some(1), "{ill:?}");
-        Ok(ill)
-    })?;
-    let text = String::from_utf8_lossy(&ill.stdout);
-    ensure!(text.contains("1 of 3 nodes is down") && text.contains("ALL fails"), "{text}");
-    ensure!(starling(node, &["status", "--ready"])?.status.success(), "it must stay ready");
-    cluster.bring_up(2)?;
-    let log = cluster.node(0).log()?;
-    ensure!(log.matches("ready: clients connect to").count() == 1, "it was ready all along: {log}");
     cluster.finish()
 }
 

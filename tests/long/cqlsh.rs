@@ -2,26 +2,20 @@
 //!
 //! `cqlsh` 6.2.2 leaves DESCRIBE to the server, reads traces from the node that it is connected to,
 //! and runs COPY in worker processes over the Python driver. The tests compare its output with the
-//! schema that it created, and its copies with what the test client reads.
+//! schema and the rows that it created. `copy/cqlsh.rs` copies many pages of rows.
 
-use std::collections::BTreeMap;
 use std::fs;
 use std::net::IpAddr;
-use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use harness::cql::{Ask, Client};
+use harness::cql::Client;
 use harness::python::{self, Python};
 use harness::wait::{self, Outcome};
 use harness::{Cluster, place};
-use types::Consistency;
 
 /// Timeout of a script.
 const LIMIT: Duration = Duration::from_mins(3);
-
-/// How many rows are copied.
-const ROWS: u32 = 2_500;
 
 /// `cqlsh` with a private home directory.
 struct Cqlsh {
@@ -219,80 +213,5 @@ fn cqlsh_copies_user_defined_types_vectors_and_static_columns() -> Result<()> {
     cqlsh.run(node, &copy("TO"))?;
     cqlsh.run(node, &format!("TRUNCATE \"Net\".people; {}", copy("FROM")))?;
     assert_eq!(cqlsh.run(node, all)?, before);
-    cluster.finish()
-}
-
-/// The `n`-th row as COPY FROM takes it and as a query shows it.
-fn row(n: u32) -> (String, String) {
-    let name = format!("it's \"{n}\", é☃");
-    let quoted = name.replace('"', "\\\"");
-    let (big, flag) = (i64::from(n) - 10_000_000_000, n.is_multiple_of(2));
-    let csv = format!("{n},\"{quoted}\",{big},{flag},0x{n:08x},\"{{'a{n}', 'b, c'}}\"");
-    let shown = format!("{n} {name} {big} {flag} {n:08x} a{n};b, c");
-    (csv, shown)
-}
-
-/// Reads every row with the test client.
-fn read_all(node: IpAddr) -> Result<BTreeMap<i32, String>> {
-    let mut client = Client::connect(node)?;
-    let statement = "SELECT id, name, big, flag, raw, tags FROM app.rows";
-    let mut found = BTreeMap::new();
-    client.for_each_page(statement, &Ask::paged(Consistency::Quorum, 1_000), |rows| {
-        for at in 0..rows.count() {
-            let big = i64::from_be_bytes(rows.bytes(at, "big")?.try_into()?);
-            let flag = rows.bytes(at, "flag")? == [1];
-            let raw = hex::encode(rows.bytes(at, "raw")?);
-            let (id, tags) = (rows.int(at, "id")?, rows.text_set(at, "tags")?.join(";"));
-            let shown = format!("{id} {} {big} {flag} {raw} {tags}", rows.text(at, "name")?);
-            ensure!(found.insert(id, shown).is_none(), "row {id} comes twice");
-        }
-        Ok(())
-    })?;
-    Ok(found)
-}
-
-fn lines(path: &str) -> Result<Vec<String>> {
-    let text = fs::read_to_string(Path::new(path))?;
-    let mut lines: Vec<String> = text.lines().map(str::to_owned).collect();
-    lines.sort();
-    Ok(lines)
-}
-
-#[test]
-fn cqlsh_copies_several_pages_of_rows_out_and_in_unchanged() -> Result<()> {
-    let (cluster, cqlsh) = (Cluster::builder("copy").start()?, Cqlsh::new()?);
-    let node = cluster.addresses()[0];
-    let replication = "{'class': 'SimpleStrategy', 'replication_factor': 3}";
-    cluster.define(&[
-        &format!("CREATE KEYSPACE app WITH replication = {replication}"),
-        "CREATE TABLE app.rows (id int PRIMARY KEY, name text, big bigint, flag boolean, \
-         raw blob, tags set<text>) WITH conflict = 'lww'",
-    ])?;
-    let made: Vec<_> = (0..ROWS).map(row).collect();
-    let expected: BTreeMap<i32, String> =
-        (0..).zip(made.iter().map(|(_, shown)| shown.clone())).collect();
-    let csv: Vec<&str> = made.iter().map(|(csv, _)| csv.as_str()).collect();
-    fs::write(cqlsh.path("in.csv"), csv.join("\n"))?;
-    let columns = "app.rows (id, name, big, flag, raw, tags)";
-    let copy = |way: &str, file: &str| {
-        let shown = cqlsh.run(node, &format!("COPY {columns} {way} '{}';", cqlsh.path(file)))?;
-        let report = shown.lines().last().unwrap_or_default().to_owned();
-        eprintln!("COPY {way}: {report}");
-        ensure!(report.starts_with(&format!("{ROWS} rows")), "{shown}");
-        Ok(())
-    };
-    // cqlsh writes and reads at `ONE`.
-    copy("FROM", "in.csv")?;
-    cluster.wait_equal()?;
-    ensure!(read_all(node)? == expected, "COPY FROM has changed rows");
-    copy("TO", "out.csv")?;
-    let mut client = Client::connect(node)?;
-    client.run("TRUNCATE app.rows")?;
-    assert_eq!(read_all(node)?.len(), 0);
-    copy("FROM", "out.csv")?;
-    cluster.wait_equal()?;
-    ensure!(read_all(node)? == expected, "COPY TO and COPY FROM have changed rows");
-    copy("TO", "again.csv")?;
-    assert_eq!(lines(&cqlsh.path("again.csv"))?, lines(&cqlsh.path("out.csv"))?);
     cluster.finish()
 }

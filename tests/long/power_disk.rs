@@ -25,7 +25,7 @@ fn sync_names(directory: &Path) {
 }
 
 #[test]
-fn bytes_that_were_not_synced_vanish_and_others_stay() {
+fn bytes_that_were_not_synced_vanish_even_if_their_file_was_closed() {
     let (directory, mut disk) = disk();
     let place = directory.path().join("disk");
     let mut file = File::create(place.join("log")).unwrap();
@@ -51,16 +51,6 @@ fn a_write_through_a_synchronous_descriptor_is_synced() {
     drop(file);
     cut(&mut disk);
     assert_eq!(fs::read(place.join("f")).unwrap(), b"bytes");
-}
-
-#[test]
-fn closing_a_file_syncs_nothing() {
-    let (directory, mut disk) = disk();
-    let place = directory.path().join("disk");
-    fs::write(place.join("f"), b"bytes").unwrap();
-    sync_names(&place);
-    cut(&mut disk);
-    assert_eq!(fs::read(place.join("f")).unwrap(), b"");
 }
 
 #[test]

@@ -164,7 +164,7 @@ fn pages_may_be_asked_of_any_node_in_turn() -> Result<()> {
 }
 
 #[test]
-fn a_paging_state_survives_a_restart_and_is_valid_only_for_its_statement() -> Result<()> {
+fn a_paging_state_survives_a_restart() -> Result<()> {
     let mut cluster = sixty_lines("restart")?;
     let mut first = Vec::new();
     for text in STATEMENTS {
@@ -180,20 +180,6 @@ fn a_paging_state_survives_a_restart_and_is_valid_only_for_its_statement() -> Re
     for (text, whole, state) in &first {
         let (rest, _) = page(&mut client, text, 100, Some(state))?;
         assert_eq!(rest, whole[11..], "{text}");
-        let mut refuse = |text: &str, state: &[u8]| -> Result<()> {
-            let ask = Ask { paging_state: Some(state), ..Ask::paged(Consistency::Quorum, 11) };
-            match client.ask(text, &ask)? {
-                Reply::Refused(refusal) => {
-                    ensure!(refusal.code == 0x2200, "{text}: {refusal:?}");
-                    ensure!(refusal.message.contains("paging state"), "{text}: {refusal:?}");
-                    Ok(())
-                }
-                other => anyhow::bail!("{text}: {other:?}"),
-            }
-        };
-        refuse(&format!("{text} ALLOW FILTERING"), state)?;
-        refuse(&text.replace("p, c", "c, p"), state)?;
-        refuse("SELECT v FROM app.lines WHERE p = 1 AND c = 1", state)?;
     }
     cluster.finish()
 }

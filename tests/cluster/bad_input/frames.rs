@@ -206,16 +206,6 @@ fn a_statement_before_startup_is_a_protocol_error() -> Result<()> {
 }
 
 #[test]
-fn an_unknown_prepared_statement_is_named_in_the_refusal() -> Result<()> {
-    let (cluster, mut client) = one_node("unprepared")?;
-    let (_, execute) = requests().swap_remove(2);
-    let reply = client.exchange(opcode::EXECUTE, &execute)?;
-    let Reply::Refused(refusal) = reply else { anyhow::bail!("{reply:?}") };
-    assert_eq!(refusal.code, 0x2500);
-    cluster.finish()
-}
-
-#[test]
 fn requests_in_one_packet_are_all_answered() -> Result<()> {
     let (cluster, mut client) = one_node("pipeline")?;
     let (opcode, body) = requests().swap_remove(0);

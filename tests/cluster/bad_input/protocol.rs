@@ -210,6 +210,9 @@ fn a_paging_state_of_another_statement_or_cluster_is_refused() -> Result<()> {
         "SELECT line_no FROM app.lines WHERE day_name = 'tuesday'",
         "SELECT line_no FROM app.lines WHERE day_name = 'monday' ORDER BY line_no DESC",
         "SELECT line_no FROM app.lines WHERE day_name = 'monday' AND line_no > 3",
+        "SELECT line_no FROM app.lines WHERE day_name = 'monday' ALLOW FILTERING",
+        "SELECT line_no FROM app.lines WHERE day_name = 'monday' AND line_no = 1",
+        "SELECT body FROM app.lines WHERE day_name = 'monday'",
         "SELECT note_id FROM app.notes",
     ] {
         let refusal = refused(&mut client, foreign, &state)?;

@@ -49,33 +49,6 @@ fn purged(cluster: &Cluster) -> Result<Vec<u64>> {
 }
 
 #[test]
-fn deleted_rows_are_purged_from_every_replica_and_live_rows_stay() -> Result<()> {
-    let cluster = start("purge")?;
-    fill_and_remove(&cluster)?;
-    cluster.wait_equal()?;
-    cluster.skip_gc_ages(GC_AGE)?;
-    // The rows of two tables, the expired row, 40 rows under a range tombstone, and that tombstone.
-    let expected = 2 * u64::from(ROWS.unsigned_abs()) + 1 + 40 + 1;
-    settle("every replica to purge all", || {
-        let purged = purged(&cluster)?;
-        ensure!(purged.iter().all(|count| *count >= expected), "{purged:?} of {expected}");
-        Ok(())
-    })?;
-    let mut client = cluster.nodes()[1].client()?;
-    for table in ["flock", "latest"] {
-        let select = format!("SELECT v FROM app.{table}");
-        ensure!(client.rows_at(&select, Consistency::All)?.count() == 0, "{table}");
-    }
-    let days = client.rows_at("SELECT v FROM app.days WHERE k = 1", Consistency::All)?;
-    ensure!(days.count() == 10, "{} days", days.count());
-    // A row that was purged can be written again.
-    client.run_at("INSERT INTO app.flock (k, v) VALUES (1, 'again')", Consistency::Quorum)?;
-    let again = client.rows_at("SELECT v FROM app.flock WHERE k = 1", Consistency::All)?;
-    ensure!(again.texts("v")? == ["again"]);
-    cluster.finish()
-}
-
-#[test]
 fn a_time_series_is_purged_in_stretches_around_its_live_row() -> Result<()> {
     let cluster = start("purge-series")?;
     let mut client = cluster.nodes()[0].client()?;
@@ -99,7 +72,7 @@ fn a_time_series_is_purged_in_stretches_around_its_live_row() -> Result<()> {
 }
 
 #[test]
-fn nothing_is_purged_while_a_member_is_down_or_resurrected_when_it_returns() -> Result<()> {
+fn deleted_rows_are_purged_only_once_a_down_member_has_returned_and_live_rows_stay() -> Result<()> {
     let mut cluster = start("purge-blocked")?;
     let mut client = cluster.node(0).client()?;
     for key in 0..ROWS {
@@ -117,12 +90,11 @@ fn nothing_is_purged_while_a_member_is_down_or_resurrected_when_it_returns() -> 
     cluster.bring_up(2)?;
     cluster.wait_alive_count(3)?;
     cluster.skip_gc_ages(GC_AGE)?;
+    // The rows of two tables, the expired row, 40 rows under a range tombstone, and that tombstone.
+    let expected = 2 * u64::from(ROWS.unsigned_abs()) + 1 + 40 + 1;
     settle("every replica to purge all", || {
         let purged = purged(&cluster)?;
-        ensure!(
-            purged.iter().all(|count| *count >= 2 * u64::from(ROWS.unsigned_abs())),
-            "{purged:?}"
-        );
+        ensure!(purged.iter().all(|count| *count >= expected), "{purged:?} of {expected}");
         Ok(())
     })?;
     for node in 0..3 {
@@ -133,6 +105,12 @@ fn nothing_is_purged_while_a_member_is_down_or_resurrected_when_it_returns() -> 
             ensure!(risen == 0, "{risen} rows of {table} reappeared on node {node}");
         }
     }
+    let days = client.rows_at("SELECT v FROM app.days WHERE k = 1", Consistency::All)?;
+    ensure!(days.count() == 10, "{} days", days.count());
+    // A row that was purged can be written again.
+    client.run("INSERT INTO app.flock (k, v) VALUES (1, 'again')")?;
+    let again = client.rows_at("SELECT v FROM app.flock WHERE k = 1", Consistency::All)?;
+    ensure!(again.texts("v")? == ["again"]);
     cluster.finish()
 }
 

@@ -48,6 +48,16 @@ fn terminals_get_narrow_layouts_and_scripts_keep_theirs() -> Result<()> {
     let session = trace.lines().find_map(|line| line.strip_prefix("Tracing session: "));
     let whole = script(&format!("SHOW SESSION {}", session.context("no trace id")?))?;
     ensure!(whole.contains("| source_elapsed | client"), "{whole}");
+    let select = "SELECT * FROM zoo.pets WHERE name = 'rex' USING CONSISTENCY ALL;";
+    let read = ask(&mut shell, select)?;
+    let names_all = cluster.addresses().iter().all(|node| read.contains(&node.to_string()));
+    ensure!(names_all && read.contains("(1 row, "), "{read}");
+    for text in [trace, whole, read] {
+        ensure!(text.contains("Request complete"), "{text}");
+    }
+    ask(&mut shell, "TRACING OFF")?;
+    let untraced = ask(&mut shell, select)?;
+    ensure!(untraced.contains("(1 row, ") && !untraced.contains("Tracing session"), "{untraced}");
     shell.type_in(CTRL_D)?;
     shell.finish()?;
 

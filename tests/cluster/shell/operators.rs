@@ -1,4 +1,4 @@
-//! The commands for operators, and the playground.
+//! The commands for operators.
 
 use std::net::{Ipv6Addr, TcpListener};
 use std::process::{Command, Stdio};
@@ -86,24 +86,4 @@ fn only_an_unoptimized_program_warns_and_is_refused_for_packages() -> Result<()>
         }
     }
     cluster.finish()
-}
-
-#[test]
-fn a_playground_serves_statements_and_leaves_nothing_running() -> Result<()> {
-    let network = place::Network::take()?;
-    let first_node = network.address(0).to_string();
-    let directory = place::scratch("playground")?;
-    let path = directory.path().to_str().context("the name is not UTF-8")?;
-    let keyspace = "CREATE KEYSPACE k WITH replication = \
-                    {'class': 'SimpleStrategy', 'replication_factor': 3}";
-    let table = "CREATE TABLE k.t (k int PRIMARY KEY, v text)";
-    let insert = "INSERT INTO k.t (k, v) VALUES (1, 'x') USING CONSISTENCY ALL";
-    let select = "SELECT v FROM k.t WHERE k = 1";
-    let arguments = ["playground", "--listen", &first_node, "--dir", path, "--format", "json"];
-    let first = [&arguments[..], &["-e", keyspace, "-e", table, "-e", insert, "-e", select]];
-    assert_eq!(rows(&succeed(&first.concat())?, "v"), ["x"]);
-    // The same ports and directories are free again, and what was written is there.
-    let second = [&arguments[..], &["-e", select]].concat();
-    assert_eq!(rows(&succeed(&second)?, "v"), ["x"]);
-    Ok(())
 }

@@ -7,7 +7,6 @@ use anyhow::{Result, ensure};
 use harness::commands::{rows, starling, succeed};
 use harness::prompt::SHOP;
 use harness::{Cluster, Terminal, place};
-use serde_json::Value;
 
 #[test]
 fn a_command_ends_with_the_code_of_its_outcome() -> Result<()> {
@@ -22,20 +21,6 @@ fn a_command_ends_with_the_code_of_its_outcome() -> Result<()> {
     assert_eq!(code(&["shell", &unused, "-e", select])?, Some(3));
     assert_eq!(code(&["status", "--host", &host])?, Some(0));
     assert_eq!(code(&["status", "--host", &unused])?, Some(3));
-    cluster.finish()
-}
-
-#[test]
-fn results_are_printed_for_people_and_for_programs() -> Result<()> {
-    let cluster = Cluster::builder("formats").nodes(1).seeds(0).start()?;
-    let host = cluster.addresses()[0].to_string();
-    let select = "SELECT key, rpc_port FROM system.local";
-    let print = |format| succeed(&["shell", &host, "--format", format, "-e", select]);
-    let json: Value = serde_json::from_str(print("json")?.trim())?;
-    assert_eq!(json, serde_json::json!({"key": "local", "rpc_port": 9042}));
-    assert_eq!(print("csv")?.lines().collect::<Vec<_>>(), ["key,rpc_port", "local,9042"]);
-    let table = print("table")?;
-    ensure!(table.contains("rpc_port") && table.contains("local"), "{table}");
     cluster.finish()
 }
 

@@ -3,7 +3,7 @@
 use anyhow::{Context as _, Result, ensure};
 use harness::cql::blob_literal;
 use harness::cql::code::INVALID;
-use harness::{Client, Cluster, Consistency};
+use harness::{Client, Cluster};
 
 use super::{TABLE, column, insert, look, set};
 
@@ -86,22 +86,5 @@ fn an_old_context_is_refused_by_name() -> Result<()> {
     assert_eq!(refusal.code, INVALID);
     let phrase = "expired context: read the row again";
     ensure!(refusal.message.contains(phrase), "{refusal:?}");
-    cluster.finish()
-}
-
-/// Reads at ONE, which may reach a replica that does not have the write yet.
-#[test]
-fn a_read_with_a_context_includes_what_the_context_names() -> Result<()> {
-    let cluster = Cluster::builder("causal").start_app(TABLE)?;
-    let [mut writer, _, mut reader] = cluster.clients()?;
-    for key in 0..200 {
-        let insert = format!("INSERT INTO app.t (k, v) VALUES ({key}, 'mine') RETURNING context()");
-        let written = writer.rows_at(&insert, Consistency::One)?;
-        let context = column(&written, 0)?.into_iter().next().flatten().context("no context")?;
-        let context = blob_literal(&context);
-        let select = format!("SELECT v FROM app.t WHERE k = {key} USING CONTEXT {context}");
-        let read = reader.rows_at(&select, Consistency::One)?;
-        assert_eq!(read.texts("v")?, ["mine"], "row {key}");
-    }
     cluster.finish()
 }

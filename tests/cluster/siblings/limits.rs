@@ -43,19 +43,12 @@ fn the_second_sibling_is_warned_of_with_both_ways_out_and_the_101st_is_refused()
         let refusal = other.refusal(statement)?;
         ensure!(refusal.code == INVALID && refusal.message.contains(phrase), "{refusal:?}");
     }
-    assert_eq!(look(&mut other, 1)?.values.len(), 100);
-    cluster.finish()
-}
+    let full = look(&mut other, 1)?;
+    assert_eq!(full.values.len(), 100);
 
-#[test]
-fn a_full_row_is_resolved_and_deleted_like_any_other() -> Result<()> {
-    let cluster = Cluster::builder("full").start_app(TABLE)?;
-    let [mut client, mut other, _] = cluster.clients()?;
-    fill(&mut client, 1, 0, 100)?;
-    let context = look(&mut other, 1)?.context;
-    insert_after(&mut other, 1, "resolved", &context)?;
+    // A full row is resolved and deleted like any other.
+    insert_after(&mut other, 1, "resolved", &full.context)?;
     assert_eq!(look(&mut client, 1)?.values, set(["resolved"]));
-
     fill(&mut client, 2, 0, 100)?;
     other.run("DELETE FROM app.t WHERE k = 2")?;
     assert_eq!(look(&mut client, 2)?.values, set([]));

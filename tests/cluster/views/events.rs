@@ -35,8 +35,11 @@ fn a_failure_shows_in_the_events_and_the_status_and_takes_nothing_from_the_chart
     let since_ms = known["down_since_ms"].as_i64().context("no time")?;
     ensure!((begun_ms..=wait::wall_us() / 1_000).contains(&since_ms), "{known}");
     ensure!(known["version"] == admin::api(first, "status")?["version"], "{known}");
-    let shown = run_on(first, &["status"])?.stdout;
-    ensure!(shown.contains(&format!("{dead} is down since 2")), "{shown}");
+    let status = run_on(first, &["status"])?;
+    for text in [&format!("{dead} is down since 2"), "1 of 3 nodes is down", "ALL fails"] {
+        ensure!(status.status.code() == Some(1) && status.stdout.contains(text), "{status:?}");
+    }
+    assert_eq!(succeed_on(first, &["status", "--ready"])?.stdout, "ready\n");
     let select = "SELECT went_down_at FROM system_views.nodes WHERE state = 'down'";
     assert_eq!(Client::connect(first)?.rows(select)?.integer_at(0, 0)?, since_ms);
 
@@ -62,6 +65,8 @@ fn a_failure_shows_in_the_events_and_the_status_and_takes_nothing_from_the_chart
     settle("the return", || has_event(first, &format!("node | {dead} | is up | 2")))?;
     settle("the handoff", || has_event(first, &format!("handoff | {dead} | received ")))?;
     ensure!(member(first)?["down_since_ms"].is_null());
+    let readiness = cluster.node(0).log()?.matches("ready: clients connect to").count();
+    assert_eq!(readiness, 1, "the first node was ready all along");
     let shown = succeed_on(first, &["shell", "-e", "SHOW EVENTS schema"])?.stdout;
     ensure!(shown.contains("column w added") && !shown.contains("is down"), "{shown}");
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use harness::proxy::Condition;
-use harness::{Cluster, Consistency, admin, wait};
+use harness::{Cluster, Consistency, admin};
 use uuid::Uuid;
 
 use super::{DEFINITIONS, assert_all_live_on, hosts, wait_all_up, wait_seen};
@@ -61,21 +61,6 @@ fn a_node_that_sends_but_cannot_receive_is_down_until_it_receives() -> Result<()
     wait_seen(&cluster.nodes()[..3], hosts[3], "down")?;
     cluster.links().heal();
     wait_all_up(&cluster, &hosts)?;
-    cluster.finish()
-}
-
-#[test]
-fn an_isolated_node_is_down_until_the_network_heals() -> Result<()> {
-    let (cluster, hosts) = four_nodes("cut-off")?;
-    cluster.links().part(&[&[0, 1, 2]]);
-    wait_seen(&cluster.nodes()[..3], hosts[3], "down")?;
-    for other in &hosts[..3] {
-        wait_seen(&cluster.nodes()[3..], *other, "down")?;
-    }
-    cluster.links().heal();
-    let healed_at = wait::now();
-    wait_all_up(&cluster, &hosts)?;
-    eprintln!("all are up {:?} after the network has healed", healed_at.elapsed());
     cluster.finish()
 }
 

@@ -9,28 +9,9 @@ use harness::{Cluster, admin};
 
 use super::{hosts, wait_all_up, wait_seen};
 
-fn four_nodes(name: &str) -> Result<Cluster> {
-    Cluster::builder(name).shipped_timeouts().nodes(4).start()
-}
-
 #[test]
-fn a_paused_node_is_down_until_it_resumes() -> Result<()> {
-    let mut cluster = four_nodes("sigstop")?;
-    let hosts = hosts(&cluster)?;
-    for paused in [1, 3] {
-        wait_all_up(&cluster, &hosts)?;
-        cluster.node(paused).pause()?;
-        let others = cluster.nodes().iter().enumerate().filter(|(index, _)| *index != paused);
-        wait_seen(others.map(|(_, node)| node), hosts[paused], "down")?;
-        cluster.node(paused).resume()?;
-        wait_all_up(&cluster, &hosts)?;
-    }
-    cluster.finish()
-}
-
-#[test]
-fn a_resumed_node_marks_no_peer_down() -> Result<()> {
-    let mut cluster = four_nodes("observer")?;
+fn a_paused_node_is_down_until_it_resumes_and_marks_no_peer_down() -> Result<()> {
+    let mut cluster = Cluster::builder("observer").shipped_timeouts().nodes(4).start()?;
     let hosts = hosts(&cluster)?;
     wait_all_up(&cluster, &hosts)?;
     let observer = cluster.nodes()[0].address();
@@ -38,6 +19,9 @@ fn a_resumed_node_marks_no_peer_down() -> Result<()> {
     for pause_ms in [300, 700, 1_500, 3_000, 8_000] {
         cluster.node(0).pause()?;
         thread::sleep(Duration::from_millis(pause_ms));
+        if pause_ms == 8_000 {
+            wait_seen(&cluster.nodes()[1..], hosts[0], "down")?;
+        }
         cluster.node(0).resume()?;
         // Longer than failure detection ever takes.
         thread::sleep(Duration::from_secs(6));
