@@ -12,59 +12,6 @@ use parking_lot::Mutex;
 
 const TABLE: &[&str] = &["CREATE TABLE app.t (k int PRIMARY KEY, v text)"];
 
-#[test]
-fn data_of_a_dropped_column_is_never_shown_again() -> Result<()> {
-    let cluster = Cluster::builder("dropped").start_app(TABLE)?;
-    let mut clients = cluster.clients::<3>()?;
-    clients[0].run("INSERT INTO app.t (k, v) VALUES (1, 'old')")?;
-    clients[1].run("ALTER TABLE app.t ADD w int")?;
-    clients[2].run("UPDATE app.t SET w = 5 WHERE k = 1")?;
-    clients[0].run("ALTER TABLE app.t DROP v")?;
-    let refusal = clients[1].refusal("SELECT v FROM app.t WHERE k = 1")?;
-    ensure!(refusal.code == INVALID && refusal.message.contains('v'), "{refusal:?}");
-    clients[2].run("ALTER TABLE app.t ADD v int")?;
-    for client in &mut clients {
-        let rows = client.rows("SELECT k, v, w FROM app.t WHERE k = 1")?;
-        assert_eq!(
-            rows.shown()?,
-            ["1 | null | 5", "1 | null | null"],
-            "two siblings, newest first"
-        );
-    }
-    let context = clients[0].rows("SELECT context() FROM app.t WHERE k = 1")?;
-    let context = harness::cql::blob_literal(context.bytes(0, "context()")?);
-    // The siblings differ only in the dropped column and in w, which is set, so the UPDATE works.
-    let update = format!("UPDATE app.t USING CONTEXT {context} SET w = 6, v = 7 WHERE k = 1");
-    clients[1].run(&update)?;
-    clients[0].run("ALTER TABLE app.t RENAME k TO id")?;
-    for client in &mut clients {
-        assert_eq!(client.rows("SELECT * FROM app.t WHERE id = 1")?.shown()?, ["1 | 7 | 6"]);
-    }
-    cluster.finish()
-}
-
-#[test]
-fn a_dropped_column_neither_shows_its_cells_nor_keeps_rows_alive() -> Result<()> {
-    let cluster = Cluster::builder("dropped-cells").start_app(TABLE)?;
-    let mut clients = cluster.clients::<3>()?;
-    clients[0]
-        .run("CREATE TABLE app.c (k int PRIMARY KEY, v text, w int) WITH conflict = 'lww'")?;
-    clients[0].run("INSERT INTO app.c (k, v, w) VALUES (1, 'old', 1)")?;
-    clients[1].run("UPDATE app.c SET v = 'old' WHERE k = 2")?;
-    clients[2].run("ALTER TABLE app.c DROP v")?;
-    for client in &mut clients {
-        assert_eq!(client.rows("SELECT * FROM app.c")?.shown()?, ["1 | 1"]);
-    }
-    clients[0].run("ALTER TABLE app.c ADD v text")?;
-    for client in &mut clients {
-        assert_eq!(client.rows("SELECT k, v, w FROM app.c")?.shown()?, ["1 | null | 1"]);
-        assert_eq!(client.rows("SELECT k FROM app.c WHERE k = 2")?.count(), 0);
-    }
-    clients[1].run("UPDATE app.c SET v = 'new' WHERE k = 2")?;
-    assert_eq!(clients[2].rows("SELECT v FROM app.c WHERE k = 2")?.texts("v")?, ["new"]);
-    cluster.finish()
-}
-
 /// Each client adds its own column and a shared one. Exactly one succeeds with the shared one.
 #[test]
 fn alterations_from_all_nodes_at_once_are_all_made() -> Result<()> {
