@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::io::{Read as _, Write as _};
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream};
+use std::net::{IpAddr, Ipv4Addr, TcpStream};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use anyhow::{Context as _, Result, ensure};
 use harness::cluster::{READY_LIMIT, settle};
 use harness::cql::blob_literal;
 use harness::place::{ADMIN_PORT, CQL_PORT, INTERNODE_PORT};
-use harness::recorder::Recorder;
+use harness::tunnel::Tunnel;
 use harness::{Advice, Client, Cluster, Consistency, Node, TestSecret, admin, log, place};
 use rustls::{ClientConnection, StreamOwned};
 use security::{NODE_NAME, NodeTls};
@@ -135,10 +135,13 @@ fn a_proxy_on_all_ports_sees_a_marker_only_if_the_cluster_is_open() -> Result<()
         let (secret, nodes) = (cluster.secret().clone(), cluster.addresses());
         let fronts: Vec<_> = nodes.iter().map(|node| front_of(*node)).collect::<Result<_>>()?;
         let ports = [CQL_PORT, INTERNODE_PORT, ADMIN_PORT];
-        let routes = fronts.iter().zip(&nodes).flat_map(|(front, node)| {
-            ports.map(|port| (SocketAddr::new(*front, port), SocketAddr::new(*node, port)))
-        });
-        let recorder = Recorder::start(routes)?;
+        let mut tunnels = Vec::new();
+        for (&front, &node) in fronts.iter().zip(&nodes) {
+            for port in ports {
+                let tunnel = Tunnel::between((front, port).into(), vec![(node, port).into()])?;
+                tunnels.push((port, tunnel));
+            }
+        }
         for (index, front) in fronts.iter().enumerate() {
             let node = cluster.node(index);
             node.set(&format!("listen.advertise={front}"));
@@ -168,7 +171,8 @@ fn a_proxy_on_all_ports_sees_a_marker_only_if_the_cluster_is_open() -> Result<()
         ensure!(status.contains(MARKER), "{status}");
 
         for port in ports {
-            let seen = recorder.seen_on(port);
+            let of_port = tunnels.iter().filter(|(of, _)| *of == port);
+            let seen: Vec<_> = of_port.flat_map(|(_, tunnel)| tunnel.seen()).collect();
             let text = String::from_utf8_lossy(&seen);
             ensure!(!seen.is_empty(), "port {port} was not proxied");
             ensure!(text.contains(MARKER) != is_secured, "port {port}, secured: {is_secured}");

@@ -10,7 +10,7 @@ use harness::cql::blob_literal;
 use harness::cql::code::OVERLOADED;
 use harness::power::Mounted;
 use harness::sickness::Sickness;
-use harness::{Client, Cluster, Consistency, History, Reply, Tear, TestRng, admin, wait};
+use harness::{Client, Cluster, Consistency, Reply, Tear, TestRng, admin, wait};
 
 use super::load::{define, verify, write_while};
 
@@ -62,22 +62,22 @@ fn a_full_disk_refuses_writes_serves_reads_and_deletes_and_takes_writes_again_wh
         ],
     )?;
     let mut client = cluster.nodes()[0].client()?;
-    let mut history = History::default();
+    let mut acknowledged = Vec::new();
     let mut next = 0;
     let mut refusals = 0;
     // The node reclaims what space it can, and then accepts a few more writes.
     while refusals < REFUSALS {
         ensure!(next < i32::try_from(DISK_BYTES / ROW_BYTES as u64)?, "the disk does not fill up");
-        if write(&mut client, &mut next, &mut history)? {
+        if write(&mut client, &mut next, &mut acknowledged)? {
             refusals = 0;
         } else {
             refusals += 1;
             thread::sleep(BETWEEN_REFUSALS);
         }
     }
-    eprintln!("{} rows fill the disk", history.acknowledged_count());
+    eprintln!("{} rows fill the disk", acknowledged.len());
     ensure!(admin::counter(cluster.nodes()[0].address(), REFUSALS_FOR_SPACE)? >= 20);
-    check(&mut client, &history)?;
+    check(&mut client, &acknowledged)?;
     for table in ["siblings", "lww"] {
         let statement = format!("DELETE FROM app.{table} WHERE k = 1000000");
         client.run(&statement)?;
@@ -87,14 +87,14 @@ fn a_full_disk_refuses_writes_serves_reads_and_deletes_and_takes_writes_again_wh
     fs::remove_file(&ballast)?;
     for _ in 0..REFUSALS {
         wait::until("writes to be accepted again", END_LIMIT, || {
-            Ok(write(&mut client, &mut next, &mut history)?.then_some(()))
+            Ok(write(&mut client, &mut next, &mut acknowledged)?.then_some(()))
         })?;
     }
-    check(&mut client, &history)?;
+    check(&mut client, &acknowledged)?;
     cluster.node(0).stop()?;
     cluster.node(0).start()?;
     cluster.wait_ready()?;
-    check(&mut cluster.nodes()[0].client()?, &history)?;
+    check(&mut cluster.nodes()[0].client()?, &acknowledged)?;
     cluster.node(0).stop()?;
     drop(mounted);
     cluster.finish()
@@ -288,17 +288,15 @@ fn a_sync_that_fails_ends_the_node_at_once_and_nothing_unsynced_was_acknowledged
 }
 
 /// Writes the next row, alternating between the tables. Returns whether it was accepted.
-fn write(client: &mut Client, next: &mut i32, history: &mut History) -> Result<bool> {
+fn write(client: &mut Client, next: &mut i32, acknowledged: &mut Vec<i32>) -> Result<bool> {
     let number = *next;
     *next += 1;
     let table = table_of(number);
-    let element = number.to_string();
-    history.try_write(&element);
     let value = blob_literal(&noise(number, ROW_BYTES));
     let insert = format!("INSERT INTO app.{table} (k, v) VALUES ({number}, {value})");
     match client.query(&insert)? {
         Reply::Void => {
-            history.acknowledge(&element);
+            acknowledged.push(number);
             Ok(true)
         }
         Reply::Refused(refusal) => {
@@ -319,18 +317,13 @@ fn noise(number: i32, bytes: usize) -> Vec<u8> {
 }
 
 /// Reads every acknowledged row and checks its contents.
-fn check(client: &mut Client, history: &History) -> Result<()> {
-    let mut found = Vec::new();
-    for element in history.acknowledged() {
-        let number: i32 = element.parse()?;
+fn check(client: &mut Client, acknowledged: &[i32]) -> Result<()> {
+    for &number in acknowledged {
         let table = table_of(number);
         let rows = client.rows(&format!("SELECT v FROM app.{table} WHERE k = {number}"))?;
         let value = rows.cells.first().and_then(|row| row[0].as_ref());
         let value = value.with_context(|| format!("row {number} is lost"))?;
         ensure!(*value == noise(number, ROW_BYTES), "row {number} has changed");
-        found.push(element.to_owned());
     }
-    let verdict = history.check(found.iter().map(String::as_str));
-    ensure!(verdict.is_clean(), "{verdict:?}");
     Ok(())
 }

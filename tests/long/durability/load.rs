@@ -1,10 +1,12 @@
 //! Sixty-four clients that write continuously and record their acknowledgements for a later check.
 //! Half write to a siblings table, and half to a last-write-wins table.
 
+use std::collections::BTreeSet;
+
 use anyhow::{Result, ensure};
-use harness::checkers::WriteOutcome;
+use harness::checkers::siblings::SiblingRow;
 use harness::cql::Ask;
-use harness::{Client, Cluster, Consistency, History, Node, Rows, Writer, Writers};
+use harness::{Client, Cluster, Consistency, Node, Rows, Writer, Writers};
 use parking_lot::Mutex;
 
 use super::cells::{self, CellLoad};
@@ -22,7 +24,7 @@ pub(crate) fn define(cluster: &Cluster, replicas: usize) -> Result<()> {
 
 /// The write histories of both tables.
 pub(crate) struct Promises {
-    rows: Mutex<History>,
+    rows: Mutex<SiblingRow>,
     cells: CellLoad,
     /// How many writes were acknowledged, to both tables.
     pub(crate) acknowledged: usize,
@@ -43,15 +45,15 @@ pub(crate) fn write_while(
     Ok(Promises { rows, cells, acknowledged: writers.acknowledged() })
 }
 
-/// Every row of the siblings table is written once.
-fn write_row(writer: &mut Writer<'_>, history: &Mutex<History>) {
+/// Writes a new row of the siblings table. No write replaces another, so the checker of one row
+/// serves for the whole table.
+fn write_row(writer: &mut Writer<'_>, history: &Mutex<SiblingRow>) {
     let (number, n) = (writer.number, writer.step);
     let element = format!("{number}/{n}");
-    history.lock().try_write(&element);
+    history.lock().begin(&element, BTreeSet::new(), false);
     let insert = format!("INSERT INTO app.t (writer, n) VALUES ({number}, {n})");
-    if writer.write(&insert) == WriteOutcome::Acknowledged {
-        history.lock().acknowledge(&element);
-    }
+    let outcome = writer.write(&insert);
+    history.lock().end(&element, outcome);
 }
 
 /// Reads everything back through every node, and checks it against the histories.
@@ -75,11 +77,8 @@ pub(crate) fn wrong(node: &Node, Promises { rows, cells, .. }: &Promises) -> Res
             Ok(())
         })?;
     }
-    let verdict = rows.lock().check(found.iter().map(String::as_str));
-    let named = [("lost", verdict.lost), ("twin", verdict.twins), ("phantom", verdict.phantoms)];
-    let named = named.into_iter().flat_map(|(what, elements)| {
-        elements.into_iter().map(move |element| format!("{what}: {element}"))
-    });
+    let violations = rows.lock().check_settled(&found);
+    let named = violations.iter().map(ToString::to_string);
     Ok(named.chain(cells.check(&mut client)?).collect())
 }
 
