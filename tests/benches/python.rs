@@ -9,8 +9,7 @@ use harness::python::{self, Python};
 
 fn main() -> anyhow::Result<()> {
     let python = Python::with_starling_and(python::DRIVER_WITH_PYDANTIC)?;
-    let cluster = Cluster::builder("bench-python").nodes(1).start()?;
-    cluster.define_app(1, &[])?;
+    let cluster = Cluster::builder("bench-python").nodes(1).start_app(&[])?;
     let node = cluster.addresses()[0].to_string();
     println!("{}", python.run("typed_get.py", &[node], Duration::from_mins(5))?);
     cluster.finish()

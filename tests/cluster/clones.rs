@@ -5,10 +5,10 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Result, ensure};
-use harness::cluster::{Builder, READY_LIMIT, settle};
+use harness::cluster::{Builder, settle};
 use harness::commands::{starling, succeed};
 use harness::manual::Manual;
-use harness::{Advice, Cluster, Consistency, Node, log, place};
+use harness::{Advice, Cluster, Consistency, Node, place};
 
 const TABLES: [&str; 3] = [
     "CREATE TABLE app.t (k int PRIMARY KEY, v int) WITH conflict = 'merge' AND cdc = true",
@@ -50,9 +50,7 @@ fn expect_failure(line: &str, node: &Node, why: &str) -> Result<()> {
 
 fn expect_refused_start(node: &mut Node, why: &str) -> Result<()> {
     node.start()?;
-    assert_eq!(node.wait_end(READY_LIMIT)?.code(), Some(1));
-    ensure!(log::tail(&node.log()?, 1).contains(why), "the log lacks {why:?}");
-    Ok(())
+    node.expect_exit(why, 1)
 }
 
 /// A refused handshake is a warning, so the check of the logs finds any contact between clusters.

@@ -71,8 +71,7 @@ fn with_two_of_three_down_quorum_is_unavailable_and_one_works() -> Result<()> {
     let mut client = cluster.node(0).client()?;
     write(&mut client, 1, Consistency::All)?;
     cluster.node(1).kill()?;
-    cluster.node(2).kill()?;
-    cluster.wait_alive()?;
+    cluster.take_down(2)?;
     assert_unavailable(&mut client, Consistency::Quorum, 2, 1)?;
     assert_eq!(read(&mut client, 1, Consistency::One)?, ["v1"]);
     write(&mut client, 2, Consistency::One)?;
@@ -88,8 +87,7 @@ fn quorum_reads_see_quorum_writes_through_every_coordinator_with_any_node_down()
     cluster.take_down(2)?;
     let mut client = cluster.node(0).client()?;
     (0..ROWS).try_for_each(|key| write(&mut client, key, Consistency::Quorum))?;
-    cluster.bring_up(2)?;
-    cluster.wait_alive()?;
+    cluster.rejoin(2)?;
     for away in 0..3 {
         cluster.take_down(away)?;
         for node in (0..3).filter(|node| *node != away) {
@@ -99,8 +97,7 @@ fn quorum_reads_see_quorum_writes_through_every_coordinator_with_any_node_down()
                 assert_eq!(values, [format!("v{key}")], "node {node}, without {away}");
             }
         }
-        cluster.bring_up(away)?;
-        cluster.wait_alive()?;
+        cluster.rejoin(away)?;
     }
     cluster.finish()
 }

@@ -7,7 +7,7 @@ use harness::cluster::{Builder, READY_LIMIT, settle};
 use harness::commands::command_on;
 use harness::{Advice, Cluster, Consistency, Node, admin, log, place};
 
-use crate::rollbacks::{advised, declare, wait_reason};
+use crate::rollbacks::{advised, declare};
 
 /// The address at which a copy starts.
 const SPARE: usize = 3;
@@ -42,22 +42,6 @@ fn restart(cluster: &mut Cluster, nodes: &[usize]) -> Result<()> {
     cluster.wait_alive()
 }
 
-fn expect_exit(node: &mut Node, reason: &str) -> Result<()> {
-    let status = node.wait_end(READY_LIMIT)?;
-    let text = node.log()?;
-    let tail = log::tail(&text, 3);
-    ensure!(status.code() == Some(1) && tail.contains(reason), "{status}: {tail}");
-    Ok(())
-}
-
-fn wait_problem(cluster: &Cluster, text: &str) -> Result<String> {
-    settle(text, || {
-        let problems = cluster.problems()?;
-        ensure!(problems.contains(text), problems);
-        Ok(problems)
-    })
-}
-
 fn reform(cluster: &Cluster, node: usize) -> Result<()> {
     let store = settle("the status", || admin::status(cluster.addresses()[node]))?.store;
     cluster.command(node, &["seed", "reform", "--force", &store]).map(drop)
@@ -72,14 +56,14 @@ fn a_node_moves_and_its_old_machine_stays_out_until_the_operator_decides() -> Re
     fill(&cluster, "new")?;
 
     cluster.node(2).start()?;
-    expect_exit(cluster.node(2), "starling clone")?;
+    cluster.node(2).expect_exit("starling clone", 3)?;
     let usage = Advice::find(&cluster.node(2).log()?, "clone")?.follow()?;
     ensure!(usage.contains("starling clone plan"), usage);
     let moved = admin::status(cluster.addresses()[SPARE])?;
     ensure!(moved.acceptors.contains(&moved.store), "the moved node has lost its vote");
     cluster.node(SPARE).stop()?;
     cluster.node(2).start()?;
-    expect_exit(cluster.node(2), "starling rolled-back")?;
+    cluster.node(2).expect_exit("starling rolled-back", 3)?;
 
     advised(cluster.node(2))?.follow()?;
     restart(&mut cluster, &[2])?;
@@ -101,9 +85,9 @@ fn a_rehearsed_reform_does_not_reach_the_cluster() -> Result<()> {
 
     // Without the original, only the missing confirmation protects the cluster.
     [0, 1].into_iter().try_for_each(|node| cluster.node(node).start())?;
-    wait_problem(&cluster, "none of its seeds has confirmed it")?;
+    cluster.wait_problem("none of its seeds has confirmed it")?;
     cluster.node(2).start()?;
-    wait_problem(&cluster, "is a copy of the member")?;
+    cluster.wait_problem("is a copy of the member")?;
     cluster.node(SPARE).kill()?;
     restart(&mut cluster, &[])?;
     fill(&cluster, "new")?;
@@ -135,7 +119,7 @@ fn a_reform_of_old_metadata_needs_consent_and_loses_no_row() -> Result<()> {
     cluster.define(&["CREATE TABLE app.other (k int PRIMARY KEY)"])?;
 
     cluster.node(0).start()?;
-    wait_problem(&cluster, "lacks schema or membership changes")?;
+    cluster.wait_problem("lacks schema or membership changes")?;
     settle("the other generation to count as down", || {
         let states = admin::states(refuser)?;
         ensure!(states.values().filter(|state| *state == "up").count() == 1);
@@ -155,14 +139,14 @@ fn a_reform_of_old_metadata_needs_consent_and_loses_no_row() -> Result<()> {
     cluster.node(0).stop()?;
     [0, SPARE].into_iter().try_for_each(|node| cluster.node(node).start())?;
     cluster.node(SPARE).wait_ready(READY_LIMIT)?;
-    let reason = wait_reason(cluster.node(0), "--accept-loss")?;
+    let reason = cluster.node(0).wait_reason("--accept-loss")?;
     Advice::find(&reason, "remove")?.on(refuser).follow()?;
     cluster.wait_ready()?;
     cluster.wait_settled(3)?;
     let restore = Advice::find(&page, "restore")?.fill("FILE", archive.display());
     restore.fill("KEYSPACE.TABLE", "app.lost").on(refuser).follow()?;
 
-    wait_problem(&cluster, "(app.lost)")?;
+    cluster.wait_problem("(app.lost)")?;
     assert_eq!(removals(cluster.node(0))?, 1);
     cluster.advice(0, "seed discard")?.follow()?;
     ensure!(!cluster.problems()?.contains("app.lost"));
@@ -180,7 +164,7 @@ fn a_moved_node_advises_no_reform_while_its_seed_is_only_down() -> Result<()> {
     [0, 2].into_iter().try_for_each(|node| cluster.node(node).stop())?;
     cluster.nodes()[2].copy_to(&cluster.nodes()[SPARE].data_dir())?;
     cluster.node(SPARE).start()?;
-    let reason = wait_reason(cluster.node(SPARE), "most seeds must vote")?;
+    let reason = cluster.node(SPARE).wait_reason("most seeds must vote")?;
     ensure!(reason.contains("restore-seed-vote.md") && !reason.contains("reform"), reason);
     restart(&mut cluster, &[0])?;
     cluster.expect_rows("SELECT k FROM app.old", [1])?;
@@ -206,7 +190,7 @@ fn a_copy_from_before_the_cluster_grew_removes_no_member() -> Result<()> {
     restart(&mut cluster, &[0])?;
 
     [1, 2].into_iter().try_for_each(|node| cluster.node(node).start())?;
-    expect_exit(cluster.node(0), "before the cluster grew")?;
+    cluster.node(0).expect_exit("before the cluster grew", 3)?;
     cluster.node(0).back_up()?;
     assert_eq!(count(cluster.node(1), "new")?, 1);
     let survivor = cluster.addresses()[1];
@@ -239,7 +223,7 @@ fn a_marked_copy_of_a_removed_node_does_not_join_again() -> Result<()> {
     cluster.node(SPARE).start()?;
     cluster.node(SPARE).wait_end(READY_LIMIT)?;
     cluster.node(SPARE).start()?;
-    expect_exit(cluster.node(SPARE), "start with an empty one")?;
+    cluster.node(SPARE).expect_exit("start with an empty one", 3)?;
     assert_eq!(admin::states(cluster.addresses()[0])?.len(), 3);
     cluster.finish()
 }

@@ -28,8 +28,7 @@ fn two_nodes_without_most_seeds_let_an_application_start_and_write() -> Result<(
     let mut client = cluster.node(2).client()?;
 
     // The peers' rows must not make a driver wait for a node that is down.
-    cluster.node(3).kill()?;
-    cluster.wait_alive()?;
+    cluster.take_down(3)?;
     client.run("CREATE TYPE app.later (x int)")?;
     ensure!(client.warnings().concat().contains("no confirmation from"));
     let versions = client.rows("SELECT schema_version FROM system.peers")?.shown()?;
@@ -65,15 +64,12 @@ fn a_delete_beside_a_stand_in_finds_the_row_of_a_remote_replica() -> Result<()> 
     // The data centers have the nodes 0 and 1, and 2 and 3.
     let [near, remote, lost] = [1, 2, 3].map(|bits| fallback ^ bits);
     cluster.node(near).kill()?;
-    cluster.node(fallback).kill()?;
-    cluster.wait_alive()?;
+    cluster.take_down(fallback)?;
     let insert = "INSERT INTO app.t (k, v) VALUES (0, 1)";
     cluster.node(remote).client()?.run_at(insert, Consistency::Quorum)?;
     cluster.node(lost).kill()?;
     cluster.node(near).start()?;
-    cluster.node(fallback).start()?;
-    cluster.wait_ready()?;
-    cluster.wait_alive()?;
+    cluster.rejoin(fallback)?;
 
     // The fallback node stands in for the lost one, and only the remote replica has the row.
     let mut client = cluster.node(near).client()?;
@@ -100,8 +96,7 @@ fn a_lost_data_center_is_removed_once_its_loss_is_accepted() -> Result<()> {
         client.rows_at(&insert, Consistency::Quorum)?;
     }
     cluster.node(2).kill()?;
-    cluster.node(3).kill()?;
-    cluster.wait_alive()?;
+    cluster.take_down(3)?;
     client.run(&format!("ALTER KEYSPACE app WITH {replication}}}"))?;
 
     let nodes = cluster.addresses();

@@ -134,8 +134,7 @@ fn every_stale_key_is_fetched_in_one_request_and_repaired() -> Result<()> {
         let delete = with_keys(&format!("DELETE FROM app.{mode} WHERE KEYS AND c < 2"), KEYS);
         cluster.nodes()[0].client()?.run_at(&delete, Consistency::Quorum)?;
     }
-    cluster.bring_up(2)?;
-    cluster.wait_alive()?;
+    cluster.rejoin(2)?;
     let mut client = cluster.nodes()[2].client()?;
     for mode in MODES {
         let select = with_keys(&format!("SELECT k FROM app.{mode} WHERE KEYS AND c >= 0"), KEYS);

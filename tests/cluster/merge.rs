@@ -9,9 +9,9 @@ mod keys;
 mod order;
 mod sequential;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 use harness::cluster::Builder;
-use harness::{Client, Cluster, Consistency, Node};
+use harness::{Client, Cluster, Consistency};
 
 const KEYSPACE: &str = "CREATE KEYSPACE app WITH replication = \
                         {'class': 'SimpleStrategy', 'replication_factor': 3} \
@@ -21,8 +21,8 @@ const KEYSPACE: &str = "CREATE KEYSPACE app WITH replication = \
 fn start<const N: usize>(builder: Builder, tables: &[&str]) -> Result<(Cluster, [Client; N])> {
     let cluster = builder.nodes(N).start()?;
     cluster.define(&[&[KEYSPACE], tables].concat())?;
-    let clients = cluster.nodes().iter().map(Node::client).collect::<Result<Vec<_>>>()?;
-    Ok((cluster, clients.try_into().ok().context("one client per node")?))
+    let clients = cluster.clients()?;
+    Ok((cluster, clients))
 }
 
 /// Checks the result of a SELECT at ALL.

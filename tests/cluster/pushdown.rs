@@ -69,8 +69,7 @@ fn a_stale_replica_does_not_decide_which_rows_match() -> Result<()> {
             client.run(&format!("INSERT INTO app.{mode} (p, c, n) VALUES ({i}, {i}, {i})"))?;
         }
     }
-    cluster.bring_up(3)?;
-    cluster.wait_alive()?;
+    cluster.rejoin(3)?;
     // A read repairs the rows, so each table starts with another query. The stale node comes first.
     let queries: [(&str, &[&str]); 3] = [
         ("SELECT count(*) FROM app.TABLE", &["7"]),

@@ -73,8 +73,10 @@ fn the_manuals_settings_make_cassandra_driver_repeat_no_write() -> Result<()> {
 #[test]
 fn a_paused_node_is_avoided() -> Result<()> {
     let python = Python::with_starling()?;
-    let cluster = Cluster::builder("python-paused").shipped_timeouts().nodes(3).start()?;
-    cluster.define_app(3, &["CREATE TABLE app.sets (k int PRIMARY KEY, items set<int>)"])?;
+    let cluster = Cluster::builder("python-paused")
+        .shipped_timeouts()
+        .nodes(3)
+        .start_app(&["CREATE TABLE app.sets (k int PRIMARY KEY, items set<int>)"])?;
     let paused = cluster.nodes()[1].process_id()?;
     let arguments = [cluster.addresses()[0].to_string(), paused.to_string()];
     assert_eq!(python.run("package_paused.py", &arguments, LIMIT)?, 20);
@@ -84,8 +86,7 @@ fn a_paused_node_is_avoided() -> Result<()> {
 #[test]
 fn a_role_logs_in_over_tls() -> Result<()> {
     let (python, home) = (Python::with_starling()?, place::scratch("python-login")?);
-    let cluster = Cluster::builder("python-login").nodes(1).secured().start()?;
-    cluster.define_app(1, &[])?;
+    let cluster = Cluster::builder("python-login").nodes(1).secured().start_app(&[])?;
     let password_file = home.path().join("password");
     fs::write(&password_file, cluster.admin_password())?;
     let arguments = [

@@ -20,8 +20,7 @@ fn imported_rows_survive_a_kill_of_all_nodes_and_are_exported_again() -> Result<
     let [first, second] = [0, 1].map(|node| cluster.addresses()[node]);
     succeed_on(first, &["shell", "-e", &format!("COPY app.t FROM '{}'", source.display())])?;
     cluster.kill_all()?;
-    cluster.bring_up_all()?;
-    cluster.wait_alive()?;
+    cluster.rejoin_all()?;
     succeed_on(second, &["shell", "-e", &format!("COPY app.t TO '{}'", export.display())])?;
     assert_eq!(std::fs::read_to_string(export)?.lines().collect::<Vec<_>>(), rows);
     cluster.finish()
@@ -98,9 +97,7 @@ fn a_node_that_restarts_alone_takes_writes_except_keyed_increments() -> Result<(
     let keyed = format!("UPDATE app.hits USING IDEMPOTENCY KEY {key} SET n = n + 1 WHERE k = 1");
     client.refusal_at(&keyed, Consistency::One)?;
 
-    [1, 2].into_iter().try_for_each(|node| cluster.node(node).start())?;
-    cluster.wait_ready()?;
-    cluster.wait_alive()?;
+    cluster.rejoin_all()?;
     for (table, _) in writes {
         let select = format!("SELECT n FROM app.{table}");
         assert_eq!(client.rows_at(&select, Consistency::All)?.shown()?, ["1"]);

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use harness::changes::Consumer;
-use harness::cluster::{Builder, READY_LIMIT, settle};
+use harness::cluster::{Builder, settle};
 use harness::commands::{run_on, starling, succeed};
 use harness::{Advice, Cluster, Consistency, Node, admin, log};
 
@@ -15,11 +15,6 @@ fn builder(name: &str) -> Builder {
     Cluster::builder(name)
         .set("cluster.partitions=4")
         .listed(&[log::ROLLED_BACK, "not a member of the cluster yet"])
-}
-
-fn start(cluster: &mut Cluster) -> Result<()> {
-    cluster.bring_up_all()?;
-    cluster.wait_alive()
 }
 
 fn keys(node: &Node, level: Consistency) -> Result<Vec<String>> {
@@ -34,9 +29,7 @@ pub(crate) fn declare(node: &Node, options: &[&str]) -> Result<String> {
 
 fn expect_refusal(node: &mut Node) -> Result<()> {
     node.start()?;
-    assert_eq!(node.wait_end(READY_LIMIT)?.code(), Some(1));
-    ensure!(log::tail(&node.log()?, 5).contains("--keep-old-rows"), "the log names no way out");
-    Ok(())
+    node.expect_exit("--keep-old-rows", 5)
 }
 
 /// Returns the `rolled-back` command that a node has logged last, for its directory.
@@ -68,8 +61,7 @@ fn a_witness_that_returns_late_makes_a_serving_node_recover() -> Result<()> {
     cluster.node(absent).stop()?;
     cluster.node(victim).stop()?;
     cluster.node(victim).back_up()?;
-    cluster.bring_up(victim)?;
-    cluster.wait_alive()?;
+    cluster.rejoin(victim)?;
     let insert = "INSERT INTO app.t (k) VALUES (1)";
     cluster.node(victim).client()?.run_at(insert, Consistency::Quorum)?;
     cluster.node(witness).stop()?;
@@ -104,7 +96,7 @@ fn a_copy_from_before_a_purge_is_refused_until_the_operator_decides() -> Result<
     }
     // An intact directory may be down for any time.
     cluster.advance_clocks(GC_AGE * 100)?;
-    start(&mut cluster)?;
+    cluster.rejoin_all()?;
     client.run_at("DELETE FROM app.t WHERE k = 1", Consistency::All)?;
     cluster.skip_gc_ages(GC_AGE)?;
     cluster.wait_total("starling_purged_rows_total", 3..)?;
@@ -124,7 +116,7 @@ fn a_copy_from_before_a_purge_is_refused_until_the_operator_decides() -> Result<
     node.back_up()?;
     node.empty()?;
     std::fs::rename(original, node.data_dir())?;
-    start(&mut cluster)?;
+    cluster.rejoin_all()?;
 
     let node = cluster.node(2);
     node.kill()?;
@@ -144,7 +136,7 @@ fn a_copy_from_before_a_purge_is_refused_until_the_operator_decides() -> Result<
     assert_eq!(settle("a read", || keys(&cluster.nodes()[0], Consistency::One))?, ["2"]);
 
     advised(cluster.node(1))?.fill("--drop-old-rows", "--keep-old-rows").follow()?;
-    start(&mut cluster)?;
+    cluster.rejoin_all()?;
     cluster.expect_rows("SELECT k FROM app.t", [1, 2])?;
     cluster.finish()
 }
@@ -169,7 +161,7 @@ fn old_rows_are_dropped_only_while_most_replicas_are_intact() -> Result<()> {
         cluster.node(node).stop()?;
         cluster.node(node).back_up()?;
     }
-    start(&mut cluster)?;
+    cluster.rejoin_all()?;
     client.run_at("DELETE FROM app.t WHERE k = 0", Consistency::All)?;
     cluster.skip_gc_ages(GC_AGE)?;
     cluster.wait_total("starling_purged_rows_total", 3..)?;
@@ -190,7 +182,7 @@ fn old_rows_are_dropped_only_while_most_replicas_are_intact() -> Result<()> {
     wait_for_status(node, &waits)?;
     let written = client.run_at("INSERT INTO app.t (k) VALUES (1)", Consistency::Quorum);
     ensure!(written.is_err(), "the copy has acknowledged a row that it will drop");
-    start(&mut cluster)?;
+    cluster.rejoin_all()?;
     cluster.node(2).client()?.run_at("INSERT INTO app.t (k) VALUES (1)", Consistency::All)?;
     let expect_keys = |node: &Node, keyspace: &str, first: i32| {
         let select = format!("SELECT count(*), min(k) FROM {keyspace}.t");
@@ -208,7 +200,7 @@ fn old_rows_are_dropped_only_while_most_replicas_are_intact() -> Result<()> {
         cluster.node(node).go_back()?;
         follow_refusal(cluster.node(node))?;
     }
-    start(&mut cluster)?;
+    cluster.rejoin_all()?;
     for node in &cluster.nodes()[1..] {
         wait_for_status(node, &format!("{KEPT} app.t"))?;
         ["app", "one", "two"]
@@ -237,7 +229,7 @@ fn a_short_wait_refuses_only_a_copy_with_rows_of_its_table() -> Result<()> {
     for node in [1, 2] {
         cluster.node(node).stop()?;
         cluster.node(node).back_up()?;
-        start(&mut cluster)?;
+        cluster.rejoin_all()?;
         client.run_at(&format!("INSERT INTO app.t (k) VALUES ({node})"), Consistency::All)?;
     }
     client.run_at("DELETE FROM app.t WHERE k = 1", Consistency::All)?;
@@ -245,7 +237,7 @@ fn a_short_wait_refuses_only_a_copy_with_rows_of_its_table() -> Result<()> {
     cluster.wait_total("starling_purged_rows_total", 3..)?;
     cluster.node(1).kill()?;
     cluster.node(1).go_back()?;
-    start(&mut cluster)?;
+    cluster.rejoin_all()?;
 
     let node = cluster.node(2);
     let store = admin::status(node.address())?.store;
@@ -259,14 +251,14 @@ fn a_short_wait_refuses_only_a_copy_with_rows_of_its_table() -> Result<()> {
     node.back_up()?;
     node.empty()?;
     std::fs::rename(original, node.data_dir())?;
-    start(&mut cluster)?;
+    cluster.rejoin_all()?;
 
     let node = cluster.node(2);
     assert_eq!(admin::status(node.address())?.store, store, "the original counts as rolled back");
     node.kill()?;
     node.go_back()?;
     declare(node, &["--drop-old-rows"])?;
-    start(&mut cluster)?;
+    cluster.rejoin_all()?;
     assert_eq!(keys(cluster.node(2), Consistency::All)?, ["2"]);
     assert_eq!(client.rows_at("SELECT k FROM one.orders", Consistency::One)?.shown()?.len(), 20);
     cluster.finish()
@@ -283,7 +275,7 @@ fn a_change_position_survives_a_marked_copy_that_is_refused_first() -> Result<()
     client.run_at("INSERT INTO app.t (k) VALUES (1)", Consistency::All)?;
     cluster.node(2).stop()?;
     cluster.node(2).back_up()?;
-    start(&mut cluster)?;
+    cluster.rejoin_all()?;
     client.run_at("DELETE FROM app.t WHERE k = 1", Consistency::All)?;
     cluster.skip_gc_ages(GC_AGE)?;
     cluster.wait_total("starling_purged_rows_total", 3..)?;
@@ -294,18 +286,9 @@ fn a_change_position_survives_a_marked_copy_that_is_refused_first() -> Result<()
     node.go_back()?;
     declare(node, &[])?;
     follow_refusal(node)?;
-    start(&mut cluster)?;
+    cluster.rejoin_all()?;
     consumer.expect(&mut client, &["upsert | 7"])?;
     cluster.finish()
-}
-
-/// Waits until a node is unready for a reason that contains `text`, and returns that reason.
-pub(crate) fn wait_reason(node: &Node, text: &str) -> Result<String> {
-    settle(text, || {
-        let (_, reason) = admin::readiness(node.address())?;
-        ensure!(reason.contains(text), reason);
-        Ok(reason)
-    })
 }
 
 #[test]
@@ -331,7 +314,7 @@ fn a_whole_cluster_starts_from_copies_of_different_times() -> Result<()> {
         declare(node, &[])?;
     }
     cluster.start_all()?;
-    let reason = wait_reason(cluster.node(2), "has lost its vote")?;
+    let reason = cluster.node(2).wait_reason("has lost its vote")?;
     Advice::find(&reason, "seed reform")?.on(cluster.addresses()[2]).follow()?;
     cluster.wait_ready()?;
     cluster.wait_alive()?;

@@ -200,8 +200,9 @@ fn ctrl_c_in_the_shell_stops_a_scan_on_the_node() -> Result<()> {
 fn a_prompt_shows_how_long_it_waits_and_a_script_has_a_timeout() -> Result<()> {
     const COUNT: &str = "SELECT count(*) FROM app.t;";
     let home = place::scratch("waiting")?;
-    let mut cluster = Cluster::builder("waiting").nodes(1).start()?;
-    cluster.define_app(1, &["CREATE TABLE app.t (k int PRIMARY KEY)"])?;
+    let mut cluster = Cluster::builder("waiting")
+        .nodes(1)
+        .start_app(&["CREATE TABLE app.t (k int PRIMARY KEY)"])?;
     let host = cluster.addresses()[0].to_string();
     let mut patient = prompt::person(&host, home.path())?;
     prompt::ask(&mut patient, COUNT)?;

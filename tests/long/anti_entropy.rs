@@ -26,14 +26,11 @@ const DIGEST_BYTES: u64 = 16;
 /// Timeout of a repair round, even with a million rows.
 const ROUND_LIMIT: Duration = Duration::from_mins(8);
 
+const TABLE: &str = "CREATE TABLE app.t (p int, n int, v text, PRIMARY KEY (p, n))";
 const FORGETS: &str = "testing.forgets=true";
 
 fn int(number: usize) -> Vec<u8> {
     i32::try_from(number).expect("the row number fits in i32").to_be_bytes().to_vec()
-}
-
-fn define(cluster: &Cluster) -> Result<()> {
-    cluster.define_app(3, &["CREATE TABLE app.t (p int, n int, v text, PRIMARY KEY (p, n))"])
 }
 
 /// Writes `rows` rows through one node, which stamps them all.
@@ -101,8 +98,7 @@ fn traffic(round: &Value) -> Result<Vec<u64>> {
 fn one_round_repairs_exactly_what_is_missing_and_the_next_finds_nothing() -> Result<()> {
     let rows = wait::count_of("ANTI_ENTROPY_ROWS", 20_000)?;
     let builder = Cluster::builder("anti-entropy").without_anti_entropy().set(FORGETS);
-    let cluster = builder.listed(&["testing.forgets"]).start()?;
-    define(&cluster)?;
+    let cluster = builder.listed(&["testing.forgets"]).start_app(&[TABLE])?;
     let [asked, _, victim] = cluster.addresses()[..] else { anyhow::bail!("three nodes") };
     let start = wait::now();
     load(asked, rows)?;
@@ -144,9 +140,10 @@ fn one_round_repairs_exactly_what_is_missing_and_the_next_finds_nothing() -> Res
 #[test]
 fn missed_rows_arrive_without_a_scan_after_a_kill_of_all_nodes() -> Result<()> {
     let builder = Cluster::builder("journal").set("repair.interval=1s");
-    let mut cluster =
-        builder.set("testing.forget_hints=true").listed(&["testing.forget_hints"]).start()?;
-    define(&cluster)?;
+    let mut cluster = builder
+        .set("testing.forget_hints=true")
+        .listed(&["testing.forget_hints"])
+        .start_app(&[TABLE])?;
     // The nodes store their trust meanwhile.
     let four_rounds = |cluster: &Cluster| {
         let metric = "starling_repair_rounds_total";
@@ -174,9 +171,7 @@ fn idle_nodes_give_the_space_of_their_journals_back() -> Result<()> {
     for nodes in [1, 2] {
         let builder = Cluster::builder("idle-journal").nodes(nodes).set("repair.interval=1s");
         let builder = builder.set(&format!("cluster.nodes_min={nodes}"));
-        let cluster = builder.set("store.memtable_bytes=2MiB").start()?;
-        let table = "CREATE TABLE app.t (p int, n int, v text, PRIMARY KEY (p, n))";
-        cluster.define_app(nodes, &[table])?;
+        let cluster = builder.set("store.memtable_bytes=2MiB").start_app(&[TABLE])?;
         let rows = cluster.nodes()[0].data_dir().join("rows");
         let journal_bytes = || -> Result<usize> {
             let paths = fs::read_dir(&rows)?.flatten().map(|entry| entry.path());
@@ -202,8 +197,8 @@ fn idle_nodes_give_the_space_of_their_journals_back() -> Result<()> {
 #[test]
 fn vanished_rows_are_restored_after_a_scrub() -> Result<()> {
     let builder = Cluster::builder("scrub").set("repair.interval=1s").set(FORGETS);
-    let cluster = builder.set("repair.scrub_interval=4s").listed(&["testing.forgets"]).start()?;
-    define(&cluster)?;
+    let cluster =
+        builder.set("repair.scrub_interval=4s").listed(&["testing.forgets"]).start_app(&[TABLE])?;
     let nodes = cluster.addresses();
     load(nodes[0], 2_000)?;
     cluster.wait_equal()?;
@@ -225,8 +220,8 @@ fn vanished_rows_are_restored_after_a_scrub() -> Result<()> {
 
 #[test]
 fn a_node_that_lost_its_rows_is_filled_behind_its_fence() -> Result<()> {
-    let mut cluster = Cluster::builder("fence").seeds(1).without_anti_entropy().start()?;
-    define(&cluster)?;
+    let mut cluster =
+        Cluster::builder("fence").seeds(1).without_anti_entropy().start_app(&[TABLE])?;
     for node in cluster.addresses() {
         ensure!(admin::api(node, "status")?["fenced"] == false, "a new cluster must not be fenced");
     }
@@ -253,8 +248,7 @@ fn a_node_that_lost_its_rows_is_filled_behind_its_fence() -> Result<()> {
 #[test]
 fn a_node_whose_data_was_rolled_back_is_filled_behind_its_fence() -> Result<()> {
     let builder = Cluster::builder("went-back").seeds(1).without_anti_entropy();
-    let mut cluster = builder.listed(&[log::ROLLED_BACK]).start()?;
-    define(&cluster)?;
+    let mut cluster = builder.listed(&[log::ROLLED_BACK]).start_app(&[TABLE])?;
     load(cluster.addresses()[0], 1_000)?;
     cluster.wait_equal()?;
     cluster.node(2).stop()?;

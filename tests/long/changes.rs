@@ -8,11 +8,13 @@ use std::time::Duration;
 use std::{fs, thread};
 
 use anyhow::{Result, ensure};
-use harness::cluster::{MOVED_WITHIN, READY_LIMIT};
+use harness::cluster::READY_LIMIT;
 use harness::python::{self, Python};
 use harness::{Cluster, Consistency, Writer, Writers, place, threads, wait};
 use parking_lot::Mutex;
 use serde_json::json;
+
+use crate::growth::leave;
 
 /// The tables, which are named after their conflict modes.
 const TABLES: [&str; 3] = ["siblings", "merge", "lww"];
@@ -101,11 +103,7 @@ fn disturb(cluster: &mut Cluster, load: &Load, directory: &Path) -> Result<()> {
     kill(cluster, 4)?;
     cluster.wait_alive()?;
     load.wait_share()?;
-    for node in 3..6 {
-        cluster.command(node, &["leave"])?;
-        let ended = cluster.node(node).wait_end(MOVED_WITHIN)?;
-        ensure!(ended.success(), "a node that has left ended with {ended}");
-    }
+    (3..6).try_for_each(|node| leave(cluster, node))?;
     cluster.wait_settled(3)?;
     cluster.replace_disk(2)?;
     fs::remove_file(directory.join("pause"))?;

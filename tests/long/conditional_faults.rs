@@ -142,9 +142,7 @@ impl Faults<'_> {
 
     /// Restarts all nodes that are down, and waits until both kinds of client have written again.
     fn wait_recovered(&mut self) -> Result<()> {
-        self.cluster.start_all()?;
-        self.cluster.wait_ready()?;
-        self.cluster.wait_alive()?;
+        self.cluster.rejoin_all()?;
         let (value, token) = (self.counter.highest(), self.guarded.highest());
         wait::until("more increments and a new lock holder", PROGRESS_LIMIT, || {
             Ok((self.counter.highest() > value + 5 && self.guarded.highest() > token).then_some(()))

@@ -13,10 +13,7 @@ use harness::browser::Browser;
 use harness::{Cluster, admin, place};
 use serde_json::json;
 
-const DEFINITIONS: &[&str] = &[
-    "CREATE KEYSPACE app WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}",
-    "CREATE TABLE app.t (k text PRIMARY KEY, v int)",
-];
+const TABLES: &[&str] = &["CREATE TABLE app.t (k text PRIMARY KEY, v int)"];
 
 fn starling(node: IpAddr, command: &[&str]) -> Result<Output> {
     let mut program = std::process::Command::new(place::binary()?);
@@ -38,7 +35,7 @@ fn the_page_shows_a_node_that_joins_and_what_moves_to_it() -> Result<()> {
     // The new node begins to copy only after the test.
     let builder = Cluster::builder("page-moves").nodes(4).set_on(3, "moves.settle=10min");
     let mut cluster = builder.start_first(3)?;
-    cluster.define(DEFINITIONS)?;
+    cluster.define_app(3, TABLES)?;
     let mut page = Browser::open(&console_url(cluster.node(0).address()), 1200, 900)?;
     visit(&mut page, "ring", &["3 of 3", "ring partitions"])?;
     assert_eq!(page.value("document.body.innerText.includes('Streaming in progress')")?, false);
@@ -103,13 +100,10 @@ fn every_view_is_the_same_for_clients_and_operators() -> Result<()> {
 
 #[test]
 fn the_page_of_a_secured_cluster_works_after_the_browser_has_logged_in() -> Result<()> {
-    let cluster = Cluster::builder("page-secured").nodes(1).secured().start()?;
-    cluster.define(&[
+    let cluster = Cluster::builder("page-secured").nodes(1).secured().start_app(&[
+        TABLES[0],
         "CREATE ROLE watcher WITH LOGIN = true AND PASSWORD = 'watches'",
         "GRANT SELECT ON KEYSPACE system_views TO watcher",
-        "CREATE KEYSPACE app WITH replication = \
-         {'class': 'SimpleStrategy', 'replication_factor': 1}",
-        DEFINITIONS[1],
     ])?;
     let address = format!("{}:{}/", cluster.addresses()[0], place::ADMIN_PORT);
     // A headless browser has no login dialog, but remembers the credentials of a URL.

@@ -153,12 +153,13 @@ fn steps(shown: &str) -> Vec<(String, String, String)> {
 fn cqlsh_shows_what_every_replica_did_and_any_node_knows_the_trace() -> Result<()> {
     let (cluster, cqlsh) = (Cluster::builder("traces").start()?, Cqlsh::new()?);
     let nodes = cluster.addresses();
-    let replication = "{'class': 'SimpleStrategy', 'replication_factor': 3}";
-    cluster.define(&[
-        &format!("CREATE KEYSPACE app WITH replication = {replication}"),
-        "CREATE TABLE app.t (k int PRIMARY KEY, v text)",
-        "CREATE TABLE app.cells (k int PRIMARY KEY, v text) WITH conflict = 'lww'",
-    ])?;
+    cluster.define_app(
+        3,
+        &[
+            "CREATE TABLE app.t (k int PRIMARY KEY, v text)",
+            "CREATE TABLE app.cells (k int PRIMARY KEY, v text) WITH conflict = 'lww'",
+        ],
+    )?;
     let cases = [
         ("INSERT INTO app.t (k, v) VALUES (1, 'x');", vec!["Stamp", "Sending rows", "Merged"]),
         ("INSERT INTO app.cells (k, v) VALUES (1, 'x');", vec!["Sending rows", "Merging here"]),

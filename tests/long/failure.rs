@@ -12,9 +12,8 @@ use anyhow::{Context as _, Result, ensure};
 use harness::{Cluster, Node, admin, wait};
 use uuid::Uuid;
 
-/// The keyspace and the tables that these tests write to.
-pub(crate) const DEFINITIONS: &[&str] = &[
-    "CREATE KEYSPACE app WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}",
+/// The tables that these tests write to.
+pub(crate) const TABLES: &[&str] = &[
     "CREATE TABLE app.t (k int PRIMARY KEY, v text)",
     "CREATE TABLE app.load (k int PRIMARY KEY, v text) WITH conflict = 'lww'",
 ];

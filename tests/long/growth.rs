@@ -14,16 +14,16 @@ use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 use harness::cluster::{MOVED_WITHIN, wait_settled_at};
-use harness::{Client, Cluster, Consistency, Reply, TestRng, admin, log, threads, wait};
+use harness::{Client, Cluster, Consistency, Reply, TestRng, admin, threads, wait};
 
 use super::contended::{DEFINITIONS, Load};
 
 /// Deadline for a decommissioned node to exit.
 const ENDS_WITHIN: Duration = Duration::from_secs(30);
 
-fn leave(cluster: &mut Cluster, node: usize) -> Result<()> {
+pub(crate) fn leave(cluster: &mut Cluster, node: usize) -> Result<()> {
     cluster.command(node, &["leave"])?;
-    let ended = cluster.node(node).wait_end(ENDS_WITHIN)?;
+    let ended = cluster.node(node).wait_end(MOVED_WITHIN)?;
     ensure!(ended.success(), "a node that has left ended with {ended}");
     Ok(())
 }
@@ -105,8 +105,7 @@ fn leave_on_stop_decommissions_on_sigterm_or_logs_why_it_cannot() -> Result<()> 
     let output = cluster.node(2).log()?;
     let why = "keyspace app has replication factor 3 in datacenter1, which would have 2 nodes";
     ensure!(output.contains(STAYS) && output.contains(why), "{output}");
-    cluster.node(2).start()?;
-    cluster.wait_ready()?;
+    cluster.bring_up(2)?;
     cluster.wait_equal()?;
     load.check_settled(&cluster)?;
     cluster.finish()
@@ -205,8 +204,7 @@ fn a_live_node_removed_as_lost_exits_and_rejoins_only_as_a_new_node() -> Result<
         );
         // Its directory may have rows that were deleted and purged since.
         cluster.node(3).start()?;
-        assert_eq!(cluster.node(3).wait_end(ENDS_WITHIN)?.code(), Some(1));
-        ensure!(log::tail(&cluster.node(3).log()?, 2).contains(NO_MEMBER));
+        cluster.node(3).expect_exit(NO_MEMBER, 2)?;
         cluster.node(3).empty()?;
         cluster.node(3).start()?;
         cluster.wait_settled(4)

@@ -29,9 +29,10 @@ const LONG_ROW: usize = 4 << 20;
 fn clients_that_read_no_responses_share_one_memory_limit_and_block_no_others() -> Result<()> {
     let builder = Cluster::builder("slow-readers").nodes(1).seeds(0);
     // Far from its limit, the allocator keeps freed memory, which would count as growth.
-    let cluster = builder.set("cql.memory_max=32MiB").set("node.memory_bytes=256MiB").start()?;
-    cluster
-        .define_app(1, &["CREATE TABLE app.t (k int PRIMARY KEY, v blob) WITH conflict = 'lww'"])?;
+    let cluster = builder
+        .set("cql.memory_max=32MiB")
+        .set("node.memory_bytes=256MiB")
+        .start_app(&["CREATE TABLE app.t (k int PRIMARY KEY, v blob) WITH conflict = 'lww'"])?;
     let node = &cluster.nodes()[0];
     let mut client = node.client()?;
     let row = blob_literal(&vec![7; LONG_ROW]);

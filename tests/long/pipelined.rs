@@ -35,13 +35,11 @@ fn with_the_java_driver() -> Result<()> {
 /// Calls `execute` with a node and a file of statements, once for each table.
 fn compare(name: &str, execute: impl Fn(&[String]) -> Result<()>) -> Result<()> {
     let count = wait::count_of("PIPELINED_STATEMENTS", 4_000)?;
-    let cluster = Cluster::builder(name).start()?;
-    let mut client = cluster.nodes()[0].client()?;
-    cluster.define(&[
-        "CREATE KEYSPACE app WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}",
+    let cluster = Cluster::builder(name).start_app(&[
         &format!("CREATE TABLE app.merge {COLUMNS} WITH conflict = 'merge'"),
         &format!("CREATE TABLE app.lww {COLUMNS} WITH conflict = 'lww'"),
     ])?;
+    let mut client = cluster.nodes()[0].client()?;
     let (mut chance, directory) = (TestRng::new(name), place::scratch(name)?);
     let lines: Vec<_> = (0..count).map(|it| statement(it, |bound| chance.below(bound))).collect();
     let mut rows_after = |table: &str| {

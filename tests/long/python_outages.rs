@@ -72,8 +72,7 @@ fn serve_requests(script: &mut Child, cluster: &mut Cluster) -> Result<()> {
             for node in nodes.split(' ') {
                 cluster.node(node.parse()?).kill()?;
             }
-            let live = cluster.running().count();
-            cluster.wait_alive_count(live.try_into()?)?;
+            cluster.wait_alive()?;
         } else if let Some(nodes) = request.strip_prefix("pause ") {
             for node in nodes.split(' ') {
                 cluster.node(node.parse()?).pause()?;

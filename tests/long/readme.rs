@@ -59,13 +59,12 @@ fn the_baskets_stay_writable_while_their_replicas_are_down() -> Result<()> {
     make_crate(place.path(), &[("sloppy", &in_rust)])?;
     for (down, live) in [(&owners[1..], 3), (&owners[..1], 2)] {
         down.iter().try_for_each(|node| cluster.node(*node).kill())?;
-        cluster.wait_alive_count(live)?;
+        cluster.wait_alive()?;
         let in_python = in_python.replace("bread", &format!("bread {live}"));
         wait::output(python.command("python").args(["-c", &in_python]), LIMIT)?;
         wait::output(cargo(place.path())?.args(["run", "--bin", "sloppy"]), BUILD_LIMIT)?;
     }
-    owners.iter().try_for_each(|node| cluster.node(*node).start())?;
-    cluster.wait_ready()?;
+    cluster.bring_up_all()?;
     settle("all items", || {
         let rows = client.rows("SELECT items FROM shop.baskets WHERE who = 'alice'")?;
         let items = (0..rows.count()).map(|row| rows.text_set(row, "items"));

@@ -11,12 +11,10 @@ const ROWS_READ: &str = "starling_store_rows_read_total";
 /// Bytes of keys and values that a store has committed.
 const BYTES_WRITTEN: &str = "starling_commit_bytes_total";
 
+const TABLE: &str = "CREATE TABLE app.lines (p int, c int, v int, PRIMARY KEY (p, c))";
+
 fn one_node(name: &str) -> Result<Cluster> {
-    let cluster = Cluster::builder(name)
-        .nodes(1)
-        .seeds(0)
-        .start_app(&["CREATE TABLE app.lines (p int, c int, v int, PRIMARY KEY (p, c))"])?;
-    Ok(cluster)
+    Cluster::builder(name).nodes(1).seeds(0).start_app(&[TABLE])
 }
 
 /// Runs `act` and returns the increase of a counter on the first node.
@@ -130,8 +128,7 @@ fn among_many_rows_a_write_touches_one_and_a_search_is_paged() -> Result<()> {
 }
 
 fn sixty_lines(name: &str) -> Result<Cluster> {
-    let cluster = Cluster::builder(name)
-        .start_app(&["CREATE TABLE app.lines (p int, c int, v int, PRIMARY KEY (p, c))"])?;
+    let cluster = Cluster::builder(name).start_app(&[TABLE])?;
     let mut client = cluster.nodes()[0].client()?;
     for n in 0..60 {
         let (p, c) = (n % 4, n / 4);
@@ -150,8 +147,7 @@ const STATEMENTS: [&str; 4] = [
 #[test]
 fn pages_may_be_asked_of_any_node_in_turn() -> Result<()> {
     let cluster = sixty_lines("any-node")?;
-    let clients = cluster.nodes().iter().map(harness::cluster::Node::client);
-    let mut clients = clients.collect::<Result<Vec<_>>>()?;
+    let mut clients = cluster.clients::<3>()?;
     for text in STATEMENTS {
         let whole = clients[0].rows_at(text, Consistency::Quorum)?.shown()?;
         ensure!(whole.len() > 12, "{text}: {whole:?}");

@@ -30,8 +30,7 @@ fn rows_of_a_lone_node_gain_one_actor_with_each_restart() -> Result<()> {
 /// No peer can notice this rollback.
 #[test]
 fn a_context_from_the_lost_time_of_a_lone_node_covers_no_later_write() -> Result<()> {
-    let mut cluster = Cluster::builder("restarts-copy").nodes(1).start()?;
-    cluster.define_app(1, TABLES)?;
+    let mut cluster = Cluster::builder("restarts-copy").nodes(1).start_app(TABLES)?;
     write_rows(&mut cluster.node(0).client()?, 1)?;
     cluster.node(0).stop()?;
     cluster.node(0).back_up()?;
@@ -87,8 +86,7 @@ pub(crate) fn write_rows(client: &mut Client, count: usize) -> Result<()> {
 }
 
 fn start(cluster: &mut Cluster, node: usize) -> Result<Client> {
-    cluster.bring_up(node)?;
-    cluster.wait_alive()?;
+    cluster.rejoin(node)?;
     settle("a client", || cluster.nodes()[node].client())
 }
 

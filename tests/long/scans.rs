@@ -205,8 +205,7 @@ fn scans_with_a_stale_and_a_down_replica_match_the_model() -> Result<()> {
         for table in &mut tables {
             (0..CHANGES).try_for_each(|_| table.change(&mut client, &mut chance))?;
         }
-        cluster.bring_up(stale)?;
-        cluster.wait_alive()?;
+        cluster.rejoin(stale)?;
         cluster.take_down(dead)?;
         for table in &tables {
             eprintln!("{} has {} rows", table.name, table.rows.len());
@@ -215,8 +214,7 @@ fn scans_with_a_stale_and_a_down_replica_match_the_model() -> Result<()> {
                 table.verify(&mut client, &mut chance)?;
             }
         }
-        cluster.bring_up(dead)?;
-        cluster.wait_alive()?;
+        cluster.rejoin(dead)?;
     }
     cluster.finish()
 }

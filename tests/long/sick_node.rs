@@ -79,18 +79,15 @@ fn a_full_disk_warns_once_of_metadata_that_it_cannot_store() -> Result<()> {
     let cluster = builder.start_app(&["CREATE TABLE app.t (k int PRIMARY KEY)"])?;
     let victim = &cluster.nodes()[VICTIM];
     let full_disk = Sickness::FullDisk(1 << 20);
-    let wait_logged = |text: &str| {
-        wait::until(text, READY_LIMIT, || Ok(victim.log()?.contains(text).then_some(())))
-    };
     full_disk.begin(victim)?;
-    wait_logged("is_full=true")?;
+    victim.wait_logged("is_full=true")?;
     let mut client = cluster.nodes()[0].client()?;
     client.run("ALTER TABLE app.t ADD v int")?;
     for key in 0..100 {
         client.run_at(&format!("INSERT INTO app.t (k) VALUES ({key})"), Consistency::One)?;
     }
     let warning = "could not store newer cluster metadata";
-    wait_logged(warning)?;
+    victim.wait_logged(warning)?;
     full_disk.end(victim)?;
     cluster.wait_schema()?;
     let output = victim.log()?;

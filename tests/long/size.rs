@@ -76,8 +76,11 @@ fn the_disk_usage_of_expiring_rows_levels_off() -> Result<()> {
     let builder = Cluster::builder("expiring")
         .shipped_timeouts()
         .listed(&["purging is behind", "anti-entropy is behind"]);
-    let cluster = builder.set("gc.age=30s").set(SMALL_MEMTABLES).set(SHORT_ROUNDS).start()?;
-    cluster.define_app(3, &[&format!("{TABLE} AND default_time_to_live = 10")])?;
+    let cluster = builder
+        .set("gc.age=30s")
+        .set(SMALL_MEMTABLES)
+        .set(SHORT_ROUNDS)
+        .start_app(&[&format!("{TABLE} AND default_time_to_live = 10")])?;
     levels_off(&cluster, |clients, watch| clients.inserting(10_000, watch))?;
     cluster.finish()
 }

@@ -32,8 +32,10 @@ enum Fault {
 #[ignore = "a benchmark; run by `make bench-tail`"]
 fn latency_beside_a_faulty_node() -> Result<()> {
     let python = Python::with_starling()?;
-    let mut cluster = Cluster::builder("tail").nodes(3).shipped_timeouts().start()?;
-    cluster.define_app(3, &["CREATE TABLE app.sets (k int PRIMARY KEY, items set<int>)"])?;
+    let mut cluster = Cluster::builder("tail")
+        .nodes(3)
+        .shipped_timeouts()
+        .start_app(&["CREATE TABLE app.sets (k int PRIMARY KEY, items set<int>)"])?;
     let contact = cluster.addresses()[0];
     let arguments = [contact.to_string(), LOAD_SECONDS.to_owned()];
     println!("| fault | Rust | failed | Python | failed |\n| --- | --- | --- | --- | --- |");

@@ -24,8 +24,7 @@ fn a_position_survives_kills_and_one_lost_disk_but_not_two() -> Result<()> {
     let mut consumer = follow(&mut client, "siblings")?;
     client.run(&insert("siblings", 1, "before the kill"))?;
     cluster.kill_all()?;
-    cluster.bring_up_all()?;
-    cluster.wait_alive()?;
+    cluster.rejoin_all()?;
     let mut client = cluster.node(0).client()?;
     consumer.expect(&mut client, &[upsert(1, "before the kill")])?;
 
@@ -38,8 +37,7 @@ fn a_position_survives_kills_and_one_lost_disk_but_not_two() -> Result<()> {
     consumer.expect(&mut client, &[upsert(2, "hinted")])?;
     let warning = client.warnings().concat();
     ensure!(warning.contains(&down), "{warning:?}");
-    cluster.bring_up(2)?;
-    cluster.wait_alive()?;
+    cluster.rejoin(2)?;
     let repair = Event { is_repair: true, text: upsert(2, "hinted") };
     settle("the hint to be an event", || {
         ensure!(consumer.page(&mut client)?.contains(&repair));

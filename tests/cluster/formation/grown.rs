@@ -17,17 +17,14 @@ fn one_vote_becomes_three_and_one_again() -> Result<()> {
     let all = ["seed", "set", &a, &b, &c];
     ensure!(run_on(nodes[0], &all)?.stderr.contains("all new seeds must be up"));
     ensure!(run_on(nodes[0], &all[..4])?.stderr.contains("1, 3 or 5"));
-    cluster.node(2).start()?;
-    cluster.wait_ready()?;
+    cluster.bring_up(2)?;
     settle("three votes", || cluster.command(1, &all))?;
     cluster.command(2, &all)?;
     assert_eq!(status(nodes[2])?.acceptors.len(), 3);
 
     cluster.node(0).kill()?;
     cluster.define_app(2, &["CREATE TABLE app.t (k int PRIMARY KEY)"])?;
-    cluster.node(0).start()?;
-    cluster.wait_ready()?;
-    cluster.wait_alive()?;
+    cluster.rejoin(0)?;
 
     cluster.command(1, &["seed", "set", &b])?;
     let mut client = cluster.node(0).client()?;

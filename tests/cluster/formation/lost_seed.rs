@@ -4,11 +4,8 @@ use anyhow::{Result, ensure};
 use harness::admin::{readiness, status};
 use harness::{Advice, Cluster};
 
-/// The keyspace and the table that must survive.
-const DEFINITIONS: &[&str] = &[
-    "CREATE KEYSPACE app WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}",
-    "CREATE TABLE app.t (k int PRIMARY KEY, v text)",
-];
+/// The table that must survive.
+const TABLES: &[&str] = &["CREATE TABLE app.t (k int PRIMARY KEY, v text)"];
 
 #[test]
 fn an_emptied_seed_takes_no_part_until_it_is_replaced() -> Result<()> {
@@ -16,8 +13,7 @@ fn an_emptied_seed_takes_no_part_until_it_is_replaced() -> Result<()> {
         .shipped_timeouts()
         .nodes(3)
         .listed(&["cannot vote on cluster metadata", "seed replace"])
-        .start()?;
-    cluster.define(DEFINITIONS)?;
+        .start_app(TABLES)?;
     cluster.node(1).client()?.run("INSERT INTO app.t (k, v) VALUES (1, 'kept')")?;
     let before = status(cluster.addresses()[0])?;
     let old = before.store.clone();
@@ -60,9 +56,11 @@ fn an_emptied_seed_takes_no_part_until_it_is_replaced() -> Result<()> {
 /// The last resort: only one of three seeds is left, and it continues alone.
 #[test]
 fn after_a_forced_reform_one_seed_decides_and_returning_seeds_follow() -> Result<()> {
-    let mut cluster =
-        Cluster::builder("reform").shipped_timeouts().nodes(3).listed(&["seed reform"]).start()?;
-    cluster.define(DEFINITIONS)?;
+    let mut cluster = Cluster::builder("reform")
+        .shipped_timeouts()
+        .nodes(3)
+        .listed(&["seed reform"])
+        .start_app(TABLES)?;
     let before = status(cluster.addresses()[0])?;
     cluster.node(1).kill()?;
     cluster.node(2).kill()?;
@@ -126,11 +124,11 @@ fn seed_replace_says_so_if_it_cannot_remove_the_old_node() -> Result<()> {
     let mut cluster = Cluster::builder("unremoved")
         .nodes(3)
         .listed(&["cannot vote on cluster metadata", "seed replace"])
-        .start()?;
-    cluster.define(DEFINITIONS)?;
+        .start_app(TABLES)?;
     cluster.node(1).client()?.run("INSERT INTO app.t (k, v) VALUES (1, 'kept')")?;
     // Removing the only replica needs `--accept-loss`.
-    cluster.define(&[&DEFINITIONS[0].replace("app", "lone").replace('3', "1")])?;
+    cluster.define(&["CREATE KEYSPACE lone WITH replication = \
+                      {'class': 'SimpleStrategy', 'replication_factor': 1}"])?;
     cluster.node(0).kill()?;
     cluster.node(0).empty()?;
     cluster.bring_up(0)?;

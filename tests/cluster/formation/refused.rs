@@ -10,25 +10,16 @@ const REFUSED: &[&str] = &["not a member of the cluster yet", "refused a connect
 /// Waits until `node` is not ready for this reason, and checks that it refuses clients.
 fn wait_unready(cluster: &Cluster, node: usize, reason: &str) -> Result<()> {
     let node = &cluster.nodes()[node];
-    wait::until_ok("the node to report the obstacle", READY_LIMIT, || {
-        let (code, text) = admin::readiness(node.address())?;
-        ensure!(code == 503 && text.contains(reason), "{code}: {text}");
-        Ok(())
-    })?;
+    node.wait_reason(reason)?;
     ensure!(node.client().is_err(), "the node serves clients");
     Ok(())
 }
 
 /// Waits until the first node reports this problem, and checks that it stays ready.
 fn wait_reported(cluster: &Cluster, problem: &str) -> Result<()> {
-    let first = cluster.addresses()[0];
-    wait::until_ok("the peer to report the node", READY_LIMIT, || {
-        let problems = admin::api(first, "status")?["problems"].to_string();
-        ensure!(problems.contains(problem), "{problems}");
-        Ok(())
-    })?;
+    cluster.wait_problem(problem)?;
     cluster.command(0, &["status"]).err().context("`starling status` succeeds")?;
-    ensure!(admin::is_ready(first));
+    ensure!(admin::is_ready(cluster.addresses()[0]));
     Ok(())
 }
 
@@ -38,8 +29,7 @@ fn a_node_that_once_ran_alone_is_not_ready_with_the_seeds_of_another_cluster() -
     let mut cluster = builder.listed(REFUSED).build()?;
     let [first, second] = [0, 1].map(|it| format!("{}:{INTERNODE_PORT}", cluster.addresses()[it]));
     cluster.node(1).replace_seed(0, &second);
-    cluster.start_all()?;
-    cluster.wait_ready()?;
+    cluster.bring_up_all()?;
     cluster.node(1).stop()?;
     cluster.node(1).replace_seed(0, &first);
     cluster.node(1).start()?;
@@ -48,8 +38,7 @@ fn a_node_that_once_ran_alone_is_not_ready_with_the_seeds_of_another_cluster() -
 
     cluster.node(1).stop()?;
     cluster.node(1).empty()?;
-    cluster.node(1).start()?;
-    cluster.wait_ready()?;
+    cluster.bring_up(1)?;
     wait::until_ok("the cluster to be healthy", READY_LIMIT, || cluster.command(0, &["status"]))?;
     cluster.finish()
 }

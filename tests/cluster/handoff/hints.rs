@@ -17,8 +17,7 @@ fn rewritten_rows_cost_one_hint_each_and_need_no_repair_after_the_handoff() -> R
         "CREATE TABLE app.flock (k int PRIMARY KEY, v text)",
     ];
     let mut cluster = cluster("hints", 3, &[], &tables)?;
-    cluster.node(2).kill()?;
-    cluster.wait_alive_count(2)?;
+    cluster.take_down(2)?;
     side_by_side(cluster.nodes()[0].address(), CLIENTS, |client, number| {
         let rows = (0..ROWS).skip(number).step_by(CLIENTS);
         for key in rows {
@@ -38,8 +37,7 @@ fn rewritten_rows_cost_one_hint_each_and_need_no_repair_after_the_handoff() -> R
     settle_at("one hint for each row of both tables", kept, || pending(&cluster))?;
     // Hints survive a restart of the node that stores them.
     cluster.node(0).kill()?;
-    cluster.bring_up(0)?;
-    cluster.wait_alive_count(2)?;
+    cluster.rejoin(0)?;
     ensure!(pending(&cluster)? == kept, "hints must survive a restart");
 
     cluster.bring_up(2)?;
@@ -55,8 +53,7 @@ fn rewritten_rows_cost_one_hint_each_and_need_no_repair_after_the_handoff() -> R
 
     // Kill the other nodes, so that reads return only this node's rows.
     cluster.node(0).kill()?;
-    cluster.node(1).kill()?;
-    cluster.wait_alive_count(1)?;
+    cluster.take_down(1)?;
     let last = (REWRITES - 1).to_string();
     side_by_side(cluster.nodes()[2].address(), CLIENTS, |client, number| {
         for key in (0..ROWS).skip(number).step_by(CLIENTS) {
@@ -75,8 +72,7 @@ fn rewritten_rows_cost_one_hint_each_and_need_no_repair_after_the_handoff() -> R
 fn past_the_hint_window_replicas_keep_no_hints_and_report_it() -> Result<()> {
     let table = "CREATE TABLE app.latest (k int PRIMARY KEY, v text) WITH conflict = 'lww'";
     let mut cluster = cluster("hint-window", 3, &["hints.window=0s"], &[table])?;
-    cluster.node(2).kill()?;
-    cluster.wait_alive_count(2)?;
+    cluster.take_down(2)?;
     let node = cluster.nodes()[0].address();
     side_by_side(node, 1, |client, _| {
         client.run_at("INSERT INTO app.latest (k, v) VALUES (1, 'a')", Consistency::Quorum)
@@ -96,8 +92,7 @@ fn a_row_larger_than_an_internode_frame_is_handed_off_and_blocks_no_other() -> R
         "CREATE TABLE app.latest (k int PRIMARY KEY, v text) WITH conflict = 'lww'",
     ];
     let mut cluster = cluster("long-row", 3, &[], &tables)?;
-    cluster.node(2).kill()?;
-    cluster.wait_alive_count(2)?;
+    cluster.take_down(2)?;
     let mut client = cluster.nodes()[0].client()?;
     let value = "v".repeat(ELEMENT_BYTES);
     for element in 0..ELEMENTS {
@@ -126,10 +121,8 @@ fn many_hints_are_each_read_and_sent_once_and_anti_entropy_reads_none_of_their_r
     // Only the returning node runs rounds, so it asks for the hashes of the rows that it receives.
     let builder = Cluster::builder("many-hints").nodes(2);
     let builder = builder.set_on(0, "repair.interval=1h").set_on(1, "repair.interval=200ms");
-    let mut cluster = builder.set_on(1, "timeouts.write=200ms").start()?;
-    cluster.define_app(2, &[table])?;
-    cluster.node(1).kill()?;
-    cluster.wait_alive_count(1)?;
+    let mut cluster = builder.set_on(1, "timeouts.write=200ms").start_app(&[table])?;
+    cluster.take_down(1)?;
     let (mut client, nodes) = (cluster.nodes()[0].client()?, cluster.addresses());
     let rows = (0..WIDTH).map(|c| c.to_string()).collect::<Vec<_>>().join(", ");
     // After two writes, a row has the hash of neither.

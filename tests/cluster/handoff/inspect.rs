@@ -49,8 +49,7 @@ fn a_stand_in_is_shown_with_its_hint_and_named_in_messages() -> Result<()> {
         [(first, "replica"), (second, "replica"), (down, "replica"), (stand_in, "fallback")];
     assert_eq!(listed, roles.map(|(node, role)| format!("{node} | {role} | up | none")));
 
-    cluster.node(owners[2]).kill()?;
-    cluster.wait_alive_count(3)?;
+    cluster.take_down(owners[2])?;
     let insert = "INSERT INTO app.flock (k, v) VALUES (1, 'sloppy')";
     let warning = format!("2 replicas, 1 stand-in: {stand_in} stands in for {down}");
     // The stand-in is not a replica, so it forwards its write.
@@ -94,9 +93,7 @@ fn a_stand_in_is_shown_with_its_hint_and_named_in_messages() -> Result<()> {
     assert_eq!(node["version_vector"], json!(vector.split(' ').collect::<Vec<_>>()));
     ensure!(!answer.to_string().contains("sloppy"), "the API shows a value: {answer}");
 
-    cluster.node(owners[2]).start()?;
-    cluster.wait_ready()?;
-    cluster.wait_alive_count(4)?;
+    cluster.rejoin(owners[2])?;
     settle_at(
         "the stand-in to hand the row off",
         ["current", "current", "current", "none"],
@@ -188,12 +185,10 @@ fn a_stale_replica_is_shown_and_stays_stale_until_a_read_repairs_it() -> Result<
         format!("UPDATE app.latest USING TIMESTAMP {at} SET v = '{value}', s = {{7}} WHERE k = 1")
     };
     client.run_at(&update("old", 1_000), Consistency::All)?;
-    cluster.node(2).kill()?;
-    cluster.wait_alive_count(2)?;
+    cluster.take_down(2)?;
     client.run_at(&update("new", 2_000), Consistency::Quorum)?;
     client.run_at("INSERT INTO app.flock (k, v) VALUES (1, 'new')", Consistency::Quorum)?;
-    cluster.bring_up(2)?;
-    cluster.wait_alive_count(3)?;
+    cluster.rejoin(2)?;
 
     settle_at("the restarted node to report", "up", || {
         of_node(&mut client, stale, "state", "latest")

@@ -82,13 +82,11 @@ fn deleted_rows_are_purged_only_once_a_down_member_has_returned_and_live_rows_st
         }
     }
     cluster.wait_equal()?;
-    cluster.node(2).kill()?;
-    cluster.wait_alive_count(2)?;
+    cluster.take_down(2)?;
     fill_and_remove(&cluster)?;
     cluster.skip_gc_ages(GC_AGE)?;
     ensure!(purged(&cluster)? == [0, 0], "{:?}", purged(&cluster)?);
-    cluster.bring_up(2)?;
-    cluster.wait_alive_count(3)?;
+    cluster.rejoin(2)?;
     cluster.skip_gc_ages(GC_AGE)?;
     // The rows of two tables, the expired row, 40 rows under a range tombstone, and that tombstone.
     let expected = 2 * u64::from(ROWS.unsigned_abs()) + 1 + 40 + 1;

@@ -22,8 +22,7 @@ fn a_stale_replica_is_up_to_date_before_a_quorum_read_is_answered() -> Result<()
     }
     let mut client = cluster.node(0).client()?;
     client.run_at("INSERT INTO app.cells (p, k, v) VALUES (1, 99, 'old')", Consistency::All)?;
-    cluster.node(2).kill()?;
-    cluster.wait_alive_count(2)?;
+    cluster.take_down(2)?;
     for key in 0..20 {
         for table in ["latest", "flock"] {
             let insert = format!("INSERT INTO app.{table} (k, v) VALUES ({key}, 'v{key}')");
@@ -35,8 +34,7 @@ fn a_stale_replica_is_up_to_date_before_a_quorum_read_is_answered() -> Result<()
         }
     }
     client.run_at("DELETE FROM app.cells WHERE p = 1 AND k > 50", Consistency::Quorum)?;
-    cluster.bring_up(2)?;
-    cluster.wait_alive_count(3)?;
+    cluster.rejoin(2)?;
 
     let stale = cluster.nodes()[2].address();
     let mut client = cluster.node(2).client()?;
@@ -58,8 +56,7 @@ fn a_stale_replica_is_up_to_date_before_a_quorum_read_is_answered() -> Result<()
     ensure!(after == repairs, "equal replicas were repaired");
 
     cluster.node(0).kill()?;
-    cluster.node(1).kill()?;
-    cluster.wait_alive_count(1)?;
+    cluster.take_down(1)?;
     for key in 0..20 {
         for table in ["latest", "flock"] {
             let read = values(&mut client, table, key, Consistency::One)?;

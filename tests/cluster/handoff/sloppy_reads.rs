@@ -58,8 +58,7 @@ fn a_cart_stays_writable_without_its_replicas_and_loses_no_item() -> Result<()> 
     client.run_at("INSERT INTO app.lines (k, c) VALUES (1, 1)", Consistency::All)?;
 
     cluster.node(owners[1]).kill()?;
-    cluster.node(owners[2]).kill()?;
-    cluster.wait_alive_count(3)?;
+    cluster.take_down(owners[2])?;
     let refusal = client.refusal("SELECT * FROM app.plain WHERE k = 1")?;
     ensure!((refusal.code, refusal.counts) == (UNAVAILABLE, Some((2, 1))), "{refusal:?}");
     for down in &owners[1..] {
@@ -69,8 +68,7 @@ fn a_cart_stays_writable_without_its_replicas_and_loses_no_item() -> Result<()> 
     ensure!(lines(&mut client)? == ["1"]);
     ensure!(client.warnings().concat().starts_with("1 replica, 1 stand-in: "));
 
-    cluster.node(owners[0]).kill()?;
-    cluster.wait_alive_count(2)?;
+    cluster.take_down(owners[0])?;
     ensure!(add(&mut client, "jam")?.starts_with("0 replicas, 2 stand-ins: "));
     client.run("INSERT INTO app.lines (k, c) VALUES (1, 2)")?;
     ensure!(lines(&mut client)? == ["2"]);
@@ -79,11 +77,7 @@ fn a_cart_stays_writable_without_its_replicas_and_loses_no_item() -> Result<()> 
     ensure!(client.warnings().concat().starts_with("0 replicas, 2 stand-ins: "));
     ensure!(client.refusal("SELECT * FROM app.lines")?.code == UNAVAILABLE);
 
-    for owner in &owners {
-        cluster.node(*owner).start()?;
-    }
-    cluster.wait_ready()?;
-    cluster.wait_alive_count(5)?;
+    cluster.rejoin_all()?;
     harness::cluster::settle("the stand-ins to hand off their rows", || {
         ensure!(read(&mut client)?.0.into_iter().eq(["jam", "milk", "tea"]));
         ensure!(lines(&mut client)? == ["1", "2"]);

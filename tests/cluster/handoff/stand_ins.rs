@@ -67,8 +67,7 @@ fn with_two_of_three_replicas_down_a_sloppy_quorum_writes_reads_warns_and_hands_
     cluster.define(&["ALTER TABLE app.flock WITH speculative_retry = 'NONE'"])?;
     let owners = replicas(&cluster, 1)?;
     cluster.node(owners[1]).kill()?;
-    cluster.node(owners[2]).kill()?;
-    cluster.wait_alive_count(3)?;
+    cluster.take_down(owners[2])?;
 
     let mut client = cluster.node(owners[0]).client()?;
     insert(&mut client, "flock", 1, "sloppy", Consistency::Quorum)?;
@@ -88,10 +87,7 @@ fn with_two_of_three_replicas_down_a_sloppy_quorum_writes_reads_warns_and_hands_
     ensure!((all.code, all.counts) == (UNAVAILABLE, Some((3, 1))), "{all:?}");
     ensure!(held(&cluster)? > 0, "stand-ins hold rows");
 
-    cluster.node(owners[1]).start()?;
-    cluster.node(owners[2]).start()?;
-    cluster.wait_ready()?;
-    cluster.wait_alive_count(NODES as u64)?;
+    cluster.rejoin_all()?;
     settle_at("stand-ins to hand off all rows", (0, 0), || {
         Ok((pending(&cluster)?, held(&cluster)?))
     })?;
@@ -99,7 +95,7 @@ fn with_two_of_three_replicas_down_a_sloppy_quorum_writes_reads_warns_and_hands_
     for node in (0..NODES).filter(|node| !owners[1..].contains(node)) {
         cluster.node(node).kill()?;
     }
-    cluster.wait_alive_count(2)?;
+    cluster.wait_alive()?;
     for owner in &owners[1..] {
         let mut client = cluster.node(*owner).client()?;
         let mut read = values(&mut client, "flock", 1, Consistency::Two)?;
@@ -117,7 +113,7 @@ fn with_all_replicas_down_stand_ins_take_the_row_and_any_works_on_every_table() 
     for owner in &owners {
         cluster.node(*owner).kill()?;
     }
-    cluster.wait_alive_count(2)?;
+    cluster.wait_alive()?;
     let mut client = outsider(&cluster, &owners)?;
     insert(&mut client, "flock", 1, "one", Consistency::One)?;
     expect_stand_ins(&client, "0 replicas", 1)?;
@@ -131,11 +127,7 @@ fn with_all_replicas_down_stand_ins_take_the_row_and_any_works_on_every_table() 
     insert(&mut client, "latest", 1, "any", Consistency::Any)?;
     expect_stand_ins(&client, "0 replicas", 1)?;
 
-    for owner in &owners {
-        cluster.node(*owner).start()?;
-    }
-    cluster.wait_ready()?;
-    cluster.wait_alive_count(NODES as u64)?;
+    cluster.rejoin_all()?;
     settle_at("stand-ins to hand off all rows", (0, 0), || {
         Ok((pending(&cluster)?, held(&cluster)?))
     })?;
@@ -153,8 +145,7 @@ fn a_node_at_its_stand_in_size_limit_takes_no_more_rows() -> Result<()> {
     let mut cluster = cluster("held-enough", NODES, &settings, &TABLES)?;
     let owners = replicas(&cluster, 1)?;
     cluster.node(owners[1]).kill()?;
-    cluster.node(owners[2]).kill()?;
-    cluster.wait_alive_count(3)?;
+    cluster.take_down(owners[2])?;
     let mut client = cluster.node(owners[0]).client()?;
     insert(&mut client, "flock", 1, "small", Consistency::Quorum)?;
     let large = format!("INSERT INTO app.flock (k, v) VALUES (1, '{}')", "x".repeat(300));

@@ -73,8 +73,7 @@ fn indexed_queries_return_what_filtering_returns() -> Result<()> {
     cluster.node(3).stop()?;
     cluster.wait_alive()?;
     write(&cluster, &mut rng, Consistency::Quorum)?;
-    cluster.bring_up(3)?;
-    cluster.wait_alive()?;
+    cluster.rejoin(3)?;
 
     let (mut clients, mut found) = ([cluster.node(3).client()?, client], 0);
     for (round, query) in QUERIES.iter().cycle().take(6 * QUERIES.len()).enumerate() {

@@ -34,13 +34,10 @@ fn an_index_stays_complete_and_sheds_its_stale_entries() -> Result<()> {
         Ok(())
     })?;
     cluster.node(2).kill()?;
-    cluster.node(2).start()?;
-    cluster.wait_ready()?;
+    cluster.bring_up(2)?;
     cluster.node(1).kill()?;
     std::fs::remove_dir_all(cluster.node(1).data_dir().join("rows"))?;
-    cluster.node(1).start()?;
-    cluster.wait_ready()?;
-    cluster.wait_alive()?;
+    cluster.rejoin(1)?;
     wait_built(&cluster, 1)?;
     for node in cluster.nodes() {
         assert_eq!(settle("a search", || matches(&mut node.client()?, 7))?, SIDE);

@@ -31,8 +31,10 @@ fn parts_of_a_definition_that_have_no_effect_get_a_warning() -> Result<()> {
 
 #[test]
 fn a_filtered_view_neither_indexes_nor_reads_the_rows_that_it_excludes() -> Result<()> {
-    let mut cluster = Cluster::builder("view-filter").nodes(1).without_anti_entropy().start()?;
-    cluster.define_app(1, &[&format!("CREATE TABLE app.t {COLUMNS} WITH conflict = 'lww'")])?;
+    let mut cluster = Cluster::builder("view-filter")
+        .nodes(1)
+        .without_anti_entropy()
+        .start_app(&[&format!("CREATE TABLE app.t {COLUMNS} WITH conflict = 'lww'")])?;
     let mut client = cluster.node(0).client()?;
     fill(&mut client, "t", 0..10, 0)?;
     client.run("INSERT INTO app.t (p, c, v) VALUES (0, 9999, 1)")?;

@@ -49,8 +49,7 @@ fn the_nearest_rows_are_current_before_and_after_they_are_cached() -> Result<()>
 #[test]
 fn rows_with_equal_vectors_are_found_filtered_and_changed_one_by_one() -> Result<()> {
     const COPIES: i32 = 21_000;
-    let cluster = Cluster::builder("index-copies").nodes(1).start()?;
-    cluster.define_app(1, &[
+    let cluster = Cluster::builder("index-copies").nodes(1).start_app(&[
         "CREATE TABLE app.t (p int, k int, ok boolean, e vector<float, 2>, PRIMARY KEY (p, k)) \
          WITH conflict = 'lww'",
         "CREATE INDEX ON app.t (e) USING 'sai' WITH OPTIONS = {'similarity_function': 'euclidean'}",
@@ -86,8 +85,8 @@ fn rows_with_equal_vectors_are_found_filtered_and_changed_one_by_one() -> Result
 #[test]
 fn only_the_index_that_exceeds_the_memory_limit_is_unloaded_and_it_still_answers() -> Result<()> {
     let builder = Cluster::builder("index-memory").nodes(1).set("indexes.vector_bytes_max=100KiB");
-    let cluster = builder.listed(&["exceed indexes.vector_bytes_max"]).start()?;
-    cluster.define_app(1, &["CREATE TABLE app.t (k int PRIMARY KEY, e vector<float, 2>, few vector<float, 2>)",
+    let cluster = builder.listed(&["exceed indexes.vector_bytes_max"]).start_app(&[
+        "CREATE TABLE app.t (k int PRIMARY KEY, e vector<float, 2>, few vector<float, 2>)",
         "CREATE INDEX ON app.t (e) USING 'sai' WITH OPTIONS = {'similarity_function': 'euclidean'}",
         "CREATE INDEX ON app.t (few) USING 'sai'",
     ])?;

@@ -66,8 +66,7 @@ fn a_node_that_was_rolled_back_by_a_moment_loses_no_increment() -> Result<()> {
     (0..3).try_for_each(|_| client.run_at(&increment(1, 10), Consistency::All))?;
     cluster.kill_all()?;
     cluster.node(0).go_back()?;
-    cluster.bring_up_all()?;
-    cluster.wait_alive()?;
+    cluster.rejoin_all()?;
     let mut client = cluster.nodes()[0].client()?;
     client.run_at(&increment(1, 100), Consistency::All)?;
     expect(&mut client, "SELECT n FROM app.hits WHERE k = 1", &["131"])?;

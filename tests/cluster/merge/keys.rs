@@ -44,8 +44,7 @@ fn a_repeat_counts_once_after_a_lost_response_and_a_kill() -> Result<()> {
     ensure!(refusal.message.starts_with(&named), "{refusal:?}");
     ensure!(refusal.message.contains("take a new key"), "{refusal:?}");
     first.run(&increment(&second.idempotency_key("app.hits", 1)?))?;
-    cluster.bring_up(2)?;
-    cluster.wait_alive()?;
+    cluster.rejoin(2)?;
     settle("the repeat to succeed", || first.run(&statement))?;
     settle("the sum", || expect(&mut second, SELECT, &["3"]))?;
     cluster.finish()

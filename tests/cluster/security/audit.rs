@@ -12,8 +12,7 @@ fn the_audit_log_has_targets_and_outcomes_but_no_values() -> Result<()> {
     let mut cluster = builder.build()?;
     cluster.node(0).start()?;
     cluster.node(0).wait_ready(READY_LIMIT)?;
-    cluster.bring_up(1)?;
-    cluster.wait_alive()?;
+    cluster.rejoin(1)?;
     cluster.define_app(
         2,
         &[

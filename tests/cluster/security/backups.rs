@@ -21,8 +21,7 @@ const CLUSTER: &[&str] = &[
 
 #[test]
 fn roles_are_restored_from_an_archive_on_request() -> Result<()> {
-    let source = Cluster::builder("roles-source").nodes(1).secured().start()?;
-    source.define_app(1, CLUSTER)?;
+    let source = Cluster::builder("roles-source").nodes(1).secured().start_app(CLUSTER)?;
     let owner = User::of(&source)?;
     owner.run("starling backup - --host $NODE --secret-file $SECRET > all.tar")?;
     source.finish()?;

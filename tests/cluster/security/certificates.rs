@@ -140,10 +140,7 @@ fn a_slow_reader_gets_its_last_reply() -> Result<()> {
     let client = Client::dial_tls(cluster.addresses()[0], cluster.secret().trust()?)?;
     let mut client = client.start_as("admin", &cluster.admin_password())?;
     let value = "v".repeat(100_003);
-    client.run(
-        "CREATE KEYSPACE app WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}",
-    )?;
-    client.run("CREATE TABLE app.t (k int PRIMARY KEY, v text)")?;
+    cluster.define_app(1, &["CREATE TABLE app.t (k int PRIMARY KEY, v text)"])?;
     client.run(&format!("INSERT INTO app.t (k, v) VALUES (1, '{value}')"))?;
     let select = query_body("SELECT v FROM app.t WHERE k = 1", &Ask::at(Consistency::One));
     for stream in 0..REQUESTS {

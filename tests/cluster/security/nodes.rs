@@ -67,8 +67,9 @@ fn a_node_without_the_secret_learns_why_it_is_refused_and_changes_nothing() -> R
 #[test]
 fn a_node_refuses_to_start_with_a_wrong_file_or_with_flags_that_do_not_fit_its_cluster()
 -> Result<()> {
-    let mut cluster = Cluster::builder("start-secured").nodes(1).start()?;
-    cluster.define_app(1, &["CREATE TABLE app.t (k int PRIMARY KEY)"])?;
+    let mut cluster = Cluster::builder("start-secured")
+        .nodes(1)
+        .start_app(&["CREATE TABLE app.t (k int PRIMARY KEY)"])?;
     cluster.node(0).client()?.run("INSERT INTO app.t (k) VALUES (1)")?;
     let (secret, directory) = (cluster.secret().clone(), place::scratch("short-secret")?);
     let short = directory.path().join("secret");

@@ -68,8 +68,10 @@ fn the_status_names_a_forgotten_node_and_no_step_cuts_it_off() -> Result<()> {
 
 #[test]
 fn a_lock_and_a_change_stream_survive_a_rotation() -> Result<()> {
-    let cluster = Cluster::builder("rotated-commands").nodes(1).secured().start()?;
-    cluster.define_app(1, &["CREATE TABLE app.t (k text PRIMARY KEY) WITH cdc = true"])?;
+    let cluster = Cluster::builder("rotated-commands")
+        .nodes(1)
+        .secured()
+        .start_app(&["CREATE TABLE app.t (k text PRIMARY KEY) WITH cdc = true"])?;
     let (user, mut witness) = (User::of(&cluster)?, cluster.nodes()[0].client()?);
     witness.run("INSERT INTO app.t (k) VALUES ('before')")?;
     let start = |command: &str, rest: &str| {

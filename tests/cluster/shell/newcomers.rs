@@ -8,8 +8,9 @@ use harness::{Cluster, place};
 
 #[test]
 fn first_attempts_work_or_say_what_to_type() -> Result<()> {
-    let cluster = Cluster::builder("newcomers").nodes(1).start()?;
-    cluster.define_app(1, &["CREATE TABLE app.carts (who text PRIMARY KEY, v int)"])?;
+    let cluster = Cluster::builder("newcomers")
+        .nodes(1)
+        .start_app(&["CREATE TABLE app.carts (who text PRIMARY KEY, v int)"])?;
     let host = cluster.addresses()[0].to_string();
     let shell = |text: &str| starling(&["shell", "--host", &host, "-e", text]);
     ensure!(succeed(&["status", &host])?.contains("datacenter1"));
@@ -47,9 +48,9 @@ fn first_attempts_work_or_say_what_to_type() -> Result<()> {
 
 #[test]
 fn an_import_warns_once_about_spaces_and_null_markers_unless_it_has_their_option() -> Result<()> {
-    let cluster = Cluster::builder("padded-csv").nodes(1).start()?;
-    cluster
-        .define_app(1, &["CREATE TABLE app.t (k int PRIMARY KEY, v text) WITH conflict = 'lww'"])?;
+    let cluster = Cluster::builder("padded-csv")
+        .nodes(1)
+        .start_app(&["CREATE TABLE app.t (k int PRIMARY KEY, v text) WITH conflict = 'lww'"])?;
     let (host, directory) = (cluster.addresses()[0].to_string(), place::scratch("padded-csv")?);
     let (file, mut client) = (directory.path().join("t.csv"), cluster.nodes()[0].client()?);
     for (rows, option, warnings, values) in [

@@ -33,18 +33,15 @@ fn a_delete_of_a_large_partition_runs_in_steps_unless_it_is_in_a_batch() -> Resu
 #[test]
 fn at_the_drivers_default_level_a_delete_removes_the_insert_before_it() -> Result<()> {
     let builder = Cluster::builder("delete-after-insert");
-    let mut cluster = builder.keeping_replicas_stale().start()?;
-    cluster.define(&[
-        "CREATE KEYSPACE app WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}",
-        "CREATE TABLE app.t (k int, c int, PRIMARY KEY (k, c))",
-    ])?;
+    let mut cluster = builder
+        .keeping_replicas_stale()
+        .start_app(&["CREATE TABLE app.t (k int, c int, PRIMARY KEY (k, c))"])?;
     cluster.node(2).kill()?;
     let mut client = cluster.node(0).client()?;
     for k in 1..=4 {
         client.run(&format!("INSERT INTO app.t (k, c) VALUES ({k}, 1)"))?;
     }
-    cluster.bring_up(2)?;
-    cluster.wait_alive()?;
+    cluster.rejoin(2)?;
     let mut stale = cluster.node(2).client()?;
     for delete in [
         "DELETE FROM app.t WHERE k = 1 AND c = 1",

@@ -8,8 +8,7 @@ use anyhow::{Context as _, Result, ensure};
 use harness::cluster::settle;
 use harness::cql::code::WRITE_TIMEOUT;
 use harness::proxy::Condition;
-use harness::{Cluster, Consistency, Reply, admin};
-use ring::{HostId, Placement, Strategy, Token};
+use harness::{Cluster, Consistency, Reply};
 
 use super::{Seen, seen};
 
@@ -20,21 +19,17 @@ const COORDINATOR: usize = 3;
 
 fn four_nodes(name: &str) -> Result<Cluster> {
     let builder = Cluster::builder(name).shipped_timeouts().nodes(4).behind_proxies();
-    let cluster = builder.start_app(&["CREATE TABLE app.t (k int PRIMARY KEY, v text)"])?;
-    Ok(cluster)
+    builder.start_app(super::TABLE)
 }
 
 /// Returns keys that the coordinator does not replicate.
 fn foreign_keys(cluster: &Cluster) -> Result<Vec<i32>> {
-    let coordinator = cluster.nodes()[COORDINATOR].address();
-    let ring = admin::ring(coordinator)?;
-    let placement = Placement::new(&ring, Strategy::Simple { replication_factor: 3 });
-    let me = HostId(admin::status(coordinator)?.host);
-    let is_foreign = |key: &i32| {
-        let partition = ring.partition_of(Token::of_key(&key.to_be_bytes()));
-        !placement.replicas(partition).contains(&me)
-    };
-    let keys: Vec<_> = (0..1_000).filter(is_foreign).take(ROUNDS).collect();
+    let mut keys = Vec::new();
+    for key in 0..1_000_i32 {
+        if keys.len() < ROUNDS && !cluster.replicas_of(&key.to_be_bytes())?.contains(&COORDINATOR) {
+            keys.push(key);
+        }
+    }
     ensure!(keys.len() == ROUNDS, "too few keys avoid the coordinator");
     Ok(keys)
 }

@@ -45,8 +45,7 @@ fn an_update_without_a_context_revives_no_deleted_column() -> Result<()> {
     }
     cluster.node(2).stop()?;
     client.run_at("DELETE FROM app.t WHERE k IN (0, 1, 2, 3) AND c = 0", Quorum)?;
-    cluster.bring_up(2)?;
-    cluster.wait_alive()?;
+    cluster.rejoin(2)?;
 
     let mut stale = cluster.node(2).client()?;
     for (k, (update, level)) in updates.iter().enumerate() {

@@ -40,8 +40,10 @@ type OrderRef<'s> = RowRef<'s, (i32, i32)>;
 
 #[tokio::test]
 async fn a_change_writes_only_its_edit() -> Result<()> {
-    let cluster = Cluster::builder("driver-edits").nodes(1).seeds(0).start()?;
-    cluster.define_app(1, &["CREATE TYPE app.size (width int, height int)"])?;
+    let cluster = Cluster::builder("driver-edits")
+        .nodes(1)
+        .seeds(0)
+        .start_app(&["CREATE TYPE app.size (width int, height int)"])?;
     let session = Session::builder().contact(cluster.addresses()[0].to_string()).connect().await?;
     let mut client = cluster.nodes()[0].client()?;
     for mode in ["siblings", "merge", "lww"] {

@@ -14,8 +14,8 @@ use super::{DEFINITIONS, Note};
 
 #[test]
 fn a_session_dials_its_contact_point_again_when_no_node_is_left() -> Result<()> {
-    let mut cluster = Cluster::builder("driver-rediscovery").nodes(1).seeds(0).start()?;
-    cluster.define_app(1, &[DEFINITIONS[2]])?;
+    let mut cluster =
+        Cluster::builder("driver-rediscovery").nodes(1).seeds(0).start_app(&[DEFINITIONS[2]])?;
     let IpAddr::V4(first) = cluster.addresses()[0] else { bail!("test nodes use IPv4") };
     let address = |step| SocketAddr::from((Ipv4Addr::from_bits(first.to_bits() + step), CQL_PORT));
     let runtime = Runtime::new()?;

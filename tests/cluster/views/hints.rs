@@ -23,8 +23,7 @@ fn every_live_node_reports_the_whole_cluster_and_names_the_nodes_that_are_down()
     settle("all nodes to respond", || says_up_to_date(live[0]))?;
 
     cluster.node(3).kill()?;
-    cluster.node(4).kill()?;
-    cluster.wait_alive()?;
+    cluster.take_down(4)?;
     let shown = succeed_on(live[0], &["hints"])?;
     ensure!(shown.stdout.starts_with("the nodes that responded store no hints"), "{shown:?}");
     names_exactly(&shown.stderr, live, down)?;

@@ -112,8 +112,7 @@ fn the_requests_of_all_nodes_add_up_by_statement_table_and_key() -> Result<()> {
 
 #[test]
 fn a_role_sees_its_own_statements_and_the_keys_of_tables_that_it_may_read() -> Result<()> {
-    let cluster = Cluster::builder("statistics-roles").nodes(1).secured().start()?;
-    cluster.define_app(1, TABLES)?;
+    let cluster = Cluster::builder("statistics-roles").nodes(1).secured().start_app(TABLES)?;
     cluster.define(&[
         "CREATE ROLE reader WITH LOGIN = true AND PASSWORD = 'private1'",
         "CREATE ROLE watcher WITH LOGIN = true AND PASSWORD = 'private2'",

@@ -383,6 +383,18 @@ impl Cluster {
         self.wait_ready()
     }
 
+    /// Like [`Self::bring_up`], and waits until the running nodes see each other as live.
+    pub fn rejoin(&mut self, node: usize) -> Result<()> {
+        self.bring_up(node)?;
+        self.wait_alive()
+    }
+
+    /// Like [`Self::rejoin`], for all stopped nodes at once.
+    pub fn rejoin_all(&mut self) -> Result<()> {
+        self.bring_up_all()?;
+        self.wait_alive()
+    }
+
     /// Kills a node, and waits until the others have marked it down.
     pub fn take_down(&mut self, node: usize) -> Result<()> {
         self.nodes[node].kill()?;
@@ -475,6 +487,15 @@ impl Cluster {
     /// Returns the problems in the status of the first node.
     pub fn problems(&self) -> Result<String> {
         Ok(admin::api(self.nodes[0].address(), "status")?["problems"].to_string())
+    }
+
+    /// Waits until those problems contain `text`.
+    pub fn wait_problem(&self, text: &str) -> Result<()> {
+        settle(text, || {
+            let problems = self.problems()?;
+            ensure!(problems.contains(text), problems);
+            Ok(())
+        })
     }
 
     /// Runs `starling WORDS --host NODE`, which must succeed, and returns what it printed.

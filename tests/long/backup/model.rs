@@ -120,8 +120,7 @@ impl Model {
         self.cluster.kill_all()?;
         backup.kill()?;
         let has_succeeded = backup.wait()?.success();
-        self.cluster.start_all()?;
-        self.cluster.wait_ready()?;
+        self.cluster.bring_up_all()?;
         self.expire_locks()?;
         ensure!(self.follow_listing(3)? || !has_succeeded, "no backup was added");
         Ok(())

@@ -12,7 +12,7 @@ use anyhow::{Result, ensure};
 use harness::browser::Browser;
 use harness::{Cluster, admin, wait};
 
-use super::{DEFINITIONS, console_url};
+use super::console_url;
 
 const ROUNDS: u32 = 3;
 
@@ -64,7 +64,7 @@ fn load_time_and_cost_of_an_open_page() -> Result<()> {
 /// Creates the tables, each with one row.
 fn fill(cluster: &Cluster, tables: usize) -> Result<()> {
     let mut client = cluster.nodes()[0].client()?;
-    client.run(DEFINITIONS[0])?;
+    cluster.define_app(3, &[])?;
     for table in 0..tables {
         client.run(&format!("CREATE TABLE app.t{table} (k int PRIMARY KEY, v int)"))?;
     }

@@ -5,7 +5,7 @@ use harness::Cluster;
 use harness::browser::Browser;
 use serde_json::json;
 
-use super::{DEFINITIONS, console_url};
+use super::{TABLES, console_url};
 
 /// Clicks the link or the button with this text.
 fn click(page: &mut Browser, text: &str) -> Result<()> {
@@ -20,8 +20,7 @@ fn first_row(page: &mut Browser) -> Result<String> {
 
 #[test]
 fn a_slow_statement_and_a_hot_key_are_two_clicks_from_the_overview() -> Result<()> {
-    let cluster = Cluster::builder("page-statistics").start()?;
-    cluster.define(DEFINITIONS)?;
+    let cluster = Cluster::builder("page-statistics").start_app(TABLES)?;
     // The node that serves the page coordinates none of the requests.
     for node in &cluster.nodes()[1..] {
         let mut client = node.client()?;

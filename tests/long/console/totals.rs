@@ -8,7 +8,7 @@ use harness::cluster::settle;
 use harness::{Cluster, Consistency, admin, place};
 use serde_json::Value;
 
-use super::{DEFINITIONS, console_url};
+use super::{TABLES, console_url};
 
 /// Moves the pointer across the first chart, and integrates the write rate that its legend shows.
 const CHARTED_WRITES: &str = "(() => {
@@ -24,8 +24,7 @@ const CHARTED_WRITES: &str = "(() => {
 
 #[test]
 fn the_page_shows_the_rate_and_the_hints_of_all_nodes() -> Result<()> {
-    let mut cluster = Cluster::builder("page-totals").nodes(5).start()?;
-    cluster.define(DEFINITIONS)?;
+    let mut cluster = Cluster::builder("page-totals").nodes(5).start_app(TABLES)?;
     let nodes = cluster.addresses();
 
     // The page opens after the load, so its chart comes from the history that the nodes keep.

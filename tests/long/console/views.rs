@@ -5,14 +5,14 @@ use harness::browser::Browser;
 use harness::cql::blob_literal;
 use harness::{Cluster, Consistency, admin};
 
-use super::{DEFINITIONS, console_url, visit};
+use super::{TABLES, console_url, visit};
 
 const MARKUP: &str = "'<b id=x>bold</b>'";
 
 #[test]
 fn the_page_shows_the_cluster_and_what_is_wrong_with_it() -> Result<()> {
-    let mut cluster = Cluster::builder("page").nodes(3).set_on(1, "traces.slow=1us").start()?;
-    cluster.define(DEFINITIONS)?;
+    let mut cluster =
+        Cluster::builder("page").nodes(3).set_on(1, "traces.slow=1us").start_app(TABLES)?;
     // Another node than that of the page coordinates the writes, and logs them as slow.
     let mut client = cluster.node(1).client()?;
     for v in 0..2 {

@@ -82,8 +82,7 @@ fn a_salvage_resumes_after_power_cuts_and_loses_one_block() -> Result<()> {
         cluster.node(victim).lose_power(*chance.of_these(&[Tear::Clean, Tear::Torn]))?;
         cluster.node(victim).restore_power()?;
     }
-    cluster.node(victim).start()?;
-    cluster.wait_ready()?;
+    cluster.bring_up(victim)?;
     let node = &cluster.nodes()[victim];
     let view = wait::until_ok("all rows", LIMIT, || View::of(node, rows))?;
     let lost = 2 * rows as usize - view.rows.len();

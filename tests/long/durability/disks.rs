@@ -41,19 +41,15 @@ const END_LIMIT: Duration = Duration::from_secs(10);
 #[test]
 fn a_full_disk_refuses_writes_serves_reads_and_deletes_and_takes_writes_again_when_there_is_room()
 -> Result<()> {
-    let builder = Cluster::builder("disk-full")
-        .shipped_timeouts()
-        .nodes(1)
-        .seeds(0)
-        .set("cluster.nodes_min=1");
+    let builder = Cluster::builder("disk-full").shipped_timeouts().nodes(1).seeds(0);
+    let builder = builder.set("cluster.nodes_min=1");
     let builder = builder.set("store.reserve_bytes=16MiB").set("store.memtable_bytes=4MiB");
     let mut cluster = builder.set("store.cache_bytes=8MiB").with_lanes().build()?;
     let data = cluster.node(0).data_dir();
     let mounted = Mounted::tmpfs(&data, DISK_BYTES)?;
     let ballast = data.join("ballast");
     fs::write(&ballast, vec![0; BALLAST_BYTES])?;
-    cluster.start_all()?;
-    cluster.wait_ready()?;
+    cluster.bring_up_all()?;
     cluster.define_app(
         1,
         &[
@@ -92,8 +88,7 @@ fn a_full_disk_refuses_writes_serves_reads_and_deletes_and_takes_writes_again_wh
     }
     check(&mut client, &acknowledged)?;
     cluster.node(0).stop()?;
-    cluster.node(0).start()?;
-    cluster.wait_ready()?;
+    cluster.bring_up(0)?;
     check(&mut cluster.nodes()[0].client()?, &acknowledged)?;
     cluster.node(0).stop()?;
     drop(mounted);
@@ -108,8 +103,7 @@ fn on_a_small_disk(name: &str, disk_bytes: u64) -> Result<(Cluster, Mounted)> {
     // Both a compaction and an update of the clock bound log errors when they run out of space.
     let mut cluster = builder.listed(&["rocksdb", "the disk is full"]).build()?;
     let mounted = Mounted::tmpfs(&cluster.node(0).data_dir(), disk_bytes)?;
-    cluster.start_all()?;
-    cluster.wait_ready()?;
+    cluster.bring_up_all()?;
     cluster
         .define_app(1, &["CREATE TABLE app.t (k int PRIMARY KEY, v blob) WITH conflict = 'lww'"])?;
     Ok((cluster, mounted))
@@ -197,8 +191,7 @@ fn a_node_recovers_under_load_after_another_program_has_filled_its_disk() -> Res
         }
     }
     cluster.node(0).kill()?;
-    cluster.node(0).start()?;
-    cluster.wait_ready()?;
+    cluster.bring_up(0)?;
     let rows = cluster.nodes()[0].client()?.rows("SELECT count(*) FROM app.t")?;
     ensure!(rows.integer_at(0, 0)? == i64::from(key) + 1, "{rows:?} instead of {key} + 1");
     cluster.node(0).stop()?;
@@ -223,8 +216,7 @@ fn a_node_restarts_without_any_free_space_and_keeps_its_rows() -> Result<()> {
         full.begin(cluster.node(0))?;
         // The second start has space, and replays the WAL that the first one has kept.
         for is_full in [true, false] {
-            cluster.node(0).start()?;
-            cluster.wait_ready()?;
+            cluster.bring_up(0)?;
             let mut client = cluster.node(0).client()?;
             let rows = client.rows_at("SELECT count(*) FROM app.t", Consistency::One)?;
             ensure!(rows.integer_at(0, 0)? == i64::from(round * ROWS), "{rows:?}");
@@ -252,8 +244,7 @@ fn the_journal_does_not_fill_a_small_disk() -> Result<()> {
     Sickness::FullDisk(160 << 20).begin(cluster.node(0))?;
     // A running node adapts the journal's limit only every five seconds.
     cluster.node(0).stop()?;
-    cluster.node(0).start()?;
-    cluster.wait_ready()?;
+    cluster.bring_up(0)?;
     cluster.node(1).kill()?;
     let keys: Vec<_> = (0..100).map(|key| format!("'{key:02000}'")).collect();
     let update = format!("UPDATE app.t SET v = 1 WHERE p = 1 AND c IN ({})", keys.join(", "));
@@ -279,8 +270,7 @@ fn a_sync_that_fails_ends_the_node_at_once_and_nothing_unsynced_was_acknowledged
         thread::sleep(Duration::from_millis(100)); // Let clients record their responses.
         cluster.node(0).lose_power(Tear::Clean)?;
         cluster.node(0).restore_power()?;
-        cluster.node(0).start()?;
-        cluster.wait_ready()?;
+        cluster.bring_up(0)?;
         writers.wait_progress()
     })?;
     verify(&cluster, &promises)?;

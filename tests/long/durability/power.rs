@@ -5,6 +5,7 @@
 //! `POWER_CUTS` raises the number of cuts in both tests, as `make prove-power` does.
 
 use anyhow::{Result, bail};
+use harness::cluster::Builder;
 use harness::ledger::Ledger;
 use harness::{Cluster, Tear, TestRng, Writers, wait};
 
@@ -25,47 +26,15 @@ const PLANTED_BUG: &str = "testing.planted=acknowledge_before_sync";
 
 #[test]
 fn a_single_node_keeps_every_acknowledged_write_over_power_cuts() -> Result<()> {
-    in_clusters("power-cuts-of-one", wait::count_of("POWER_CUTS", CUTS)?, |cuts| {
-        let mut chance = TestRng::new("the moments of the cuts");
-        let builder =
-            Cluster::builder("power-one").shipped_timeouts().nodes(1).seeds(0).with_lanes();
-        let mut cluster = builder.on_power_disks().start()?;
-        define(&cluster, 1)?;
-        let promises = write_while(&mut cluster, |cluster, writers| {
-            for _ in 0..cuts {
-                wait_some(writers, &mut chance)?;
-                cut(cluster, &[0], || tear(&mut chance))?;
-            }
-            writers.wait_progress()
-        })?;
-        verify(&cluster, &promises)?;
-        cluster.finish()?;
-        Ok(promises.acknowledged)
-    })
+    in_clusters("power-cuts-of-one", 1, |_| vec![0])
 }
 
 /// Each cut hits one node or all three at once.
 #[test]
 fn three_nodes_keep_every_acknowledged_write_over_power_cuts() -> Result<()> {
-    in_clusters("power-cuts-of-three", wait::count_of("POWER_CUTS", CUTS)?, |cuts| {
-        let mut chance = TestRng::new("the moments and the victims of the cuts");
-        let builder = Cluster::builder("power-three").shipped_timeouts().with_lanes();
-        let mut cluster = builder.on_power_disks().start()?;
-        define(&cluster, 3)?;
-        let promises = write_while(&mut cluster, |cluster, writers| {
-            for _ in 0..cuts {
-                wait_some(writers, &mut chance)?;
-                let victims = match chance.below(6) {
-                    victim @ 0..3 => vec![victim],
-                    _ => vec![0, 1, 2],
-                };
-                cut(cluster, &victims, || tear(&mut chance))?;
-            }
-            writers.wait_progress()
-        })?;
-        verify(&cluster, &promises)?;
-        cluster.finish()?;
-        Ok(promises.acknowledged)
+    in_clusters("power-cuts-of-three", 3, |chance| match chance.below(6) {
+        victim @ 0..3 => vec![victim],
+        _ => vec![0, 1, 2],
     })
 }
 
@@ -83,14 +52,8 @@ fn a_node_that_acknowledges_before_it_syncs_is_found_out_by_power_cuts() -> Resu
 
 fn loses_writes_with_planted_bug() -> Result<bool> {
     let mut chance = TestRng::new("the moments of the cuts");
-    let builder = Cluster::builder("power-bug")
-        .shipped_timeouts()
-        .nodes(1)
-        .seeds(0)
-        .with_lanes()
-        .set(PLANTED_BUG);
-    let mut cluster = builder.on_power_disks().listed(&["testing.planted"]).start()?;
-    define(&cluster, 1)?;
+    let mut cluster =
+        start(Cluster::builder("power-bug").set(PLANTED_BUG).listed(&["testing.planted"]), 1)?;
     let promises = write_while(&mut cluster, |cluster, writers| {
         for _ in 0..3 {
             wait_some(writers, &mut chance)?;
@@ -104,13 +67,32 @@ fn loses_writes_with_planted_bug() -> Result<bool> {
     Ok(!lost.is_empty())
 }
 
-/// Spreads `cuts` over successive clusters. `run` returns its number of acknowledged writes.
-fn in_clusters(name: &str, cuts: usize, mut run: impl FnMut(usize) -> Result<usize>) -> Result<()> {
+fn start(builder: Builder, nodes: usize) -> Result<Cluster> {
+    let builder = builder.nodes(nodes).seeds(if nodes == 1 { 0 } else { nodes });
+    let cluster = builder.shipped_timeouts().with_lanes().on_power_disks().start()?;
+    define(&cluster, nodes)?;
+    Ok(cluster)
+}
+
+/// Spreads the cuts over successive clusters, and verifies each. `choose` picks a cut's victims.
+fn in_clusters(name: &str, nodes: usize, choose: fn(&mut TestRng) -> Vec<usize>) -> Result<()> {
+    let cuts = wait::count_of("POWER_CUTS", CUTS)?;
+    let mut chance = TestRng::new("the moments and the victims of the cuts");
     let mut ledger = Ledger::open(name)?;
     while ledger.done() < cuts {
         let more = CUTS_A_CLUSTER.min(cuts - ledger.done());
-        let acknowledged = run(more)?;
-        let figures = format!("cuts, {acknowledged} writes acknowledged, 0 lost");
+        let mut cluster = start(Cluster::builder("power"), nodes)?;
+        let promises = write_while(&mut cluster, |cluster, writers| {
+            for _ in 0..more {
+                wait_some(writers, &mut chance)?;
+                let victims = choose(&mut chance);
+                cut(cluster, &victims, || *chance.of_these(&[Tear::Clean, Tear::Torn]))?;
+            }
+            writers.wait_progress()
+        })?;
+        verify(&cluster, &promises)?;
+        cluster.finish()?;
+        let figures = format!("cuts, {} writes acknowledged, 0 lost", promises.acknowledged);
         eprintln!("{name}: {more} {figures}");
         ledger.note(more, &figures)?;
     }
@@ -119,10 +101,6 @@ fn in_clusters(name: &str, cuts: usize, mut run: impl FnMut(usize) -> Result<usi
 
 fn wait_some(writers: &Writers, chance: &mut TestRng) -> Result<()> {
     writers.wait_acknowledged(1 + chance.below(WRITES_MAX))
-}
-
-fn tear(chance: &mut TestRng) -> Tear {
-    *chance.of_these(&[Tear::Clean, Tear::Torn])
 }
 
 /// Cuts the power of all `victims` before restoring it to any, then restarts them.

@@ -23,8 +23,7 @@ fn a_rolled_back_directory_is_detected_through_peers_and_serves_no_stale_data() 
     write(&mut cluster.nodes()[0].client()?, 0)?;
     cluster.node(VICTIM).stop()?;
     cluster.node(VICTIM).back_up()?;
-    cluster.bring_up(VICTIM)?;
-    cluster.wait_alive()?;
+    cluster.rejoin(VICTIM)?;
     let before = admin::status(cluster.nodes()[VICTIM].address())?.store;
     let (begun, mut last) = (wait::now(), 0);
     while begun.elapsed() < WRITTEN_FOR {

@@ -51,8 +51,7 @@ fn in_parallel(cluster: &Cluster, work: fn(&mut Client, usize) -> Result<()>) ->
 fn rows_that_are_not_cached_are_read_and_changed_through_the_disk_pool() -> Result<()> {
     let builder = Cluster::builder("slow-disk").nodes(2);
     let builder = builder.set("store.cache_bytes=1MiB").set("store.memtable_bytes=2MiB");
-    let mut cluster = builder.under(&SLOW_READS.split(' ').collect::<Vec<_>>()).start()?;
-    cluster.define_app(2, &[])?;
+    let mut cluster = builder.under(&SLOW_READS.split(' ').collect::<Vec<_>>()).start_app(&[])?;
     for table in TABLES {
         let columns = "k int, c int, v text, n int, PRIMARY KEY (k, c)";
         cluster.define(&[&format!(
@@ -62,8 +61,7 @@ fn rows_that_are_not_cached_are_read_and_changed_through_the_disk_pool() -> Resu
     in_parallel(&cluster, fill)?;
     // A restart empties the memtables and the caches.
     cluster.kill_all()?;
-    cluster.bring_up_all()?;
-    cluster.wait_alive()?;
+    cluster.rejoin_all()?;
     in_parallel(&cluster, change_and_read)?;
     for node in cluster.addresses() {
         ensure!(

@@ -64,9 +64,9 @@ fn a_stop_abandons_a_compaction() -> Result<()> {
                       -e inject=pread64:delay_exit=30000";
     let builder = Cluster::builder("stop-compacting").nodes(1).seeds(0);
     let builder = builder.under(&slow_reads.split(' ').collect::<Vec<_>>());
-    let mut cluster = builder.set("store.memtable_bytes=2MiB").start()?;
-    cluster
-        .define_app(1, &["CREATE TABLE app.t (k int PRIMARY KEY, v blob) WITH conflict = 'lww'"])?;
+    let mut cluster = builder
+        .set("store.memtable_bytes=2MiB")
+        .start_app(&["CREATE TABLE app.t (k int PRIMARY KEY, v blob) WITH conflict = 'lww'"])?;
     let node = cluster.node(0);
     let (mut client, mut k) = (node.client()?, 0);
     // Four tables start a compaction, which reads them for many seconds.

@@ -8,7 +8,7 @@ use harness::proxy::Condition;
 use harness::{Cluster, Consistency, admin};
 use uuid::Uuid;
 
-use super::{DEFINITIONS, assert_all_live_on, hosts, wait_all_up, wait_seen};
+use super::{TABLES, assert_all_live_on, hosts, wait_all_up, wait_seen};
 
 /// Longer than failure detection ever takes.
 const LONG: Duration = Duration::from_secs(12);
@@ -68,7 +68,7 @@ fn a_node_that_sends_but_cannot_receive_is_down_until_it_receives() -> Result<()
 fn corrupted_bytes_are_counted_and_never_become_rows() -> Result<()> {
     const ROWS: i32 = 300;
     let (cluster, hosts) = four_nodes("corruption")?;
-    cluster.define(DEFINITIONS)?;
+    cluster.define_app(3, TABLES)?;
     for other in 1..4 {
         cluster.links().set_between(0, other, &Condition::corrupting(10_000));
     }

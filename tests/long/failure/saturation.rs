@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use harness::{Cluster, Consistency, Writer, Writers, threads, wait};
 
-use super::{DEFINITIONS, assert_all_live_on, hosts, wait_all_up};
+use super::{TABLES, assert_all_live_on, hosts, wait_all_up};
 
 /// Duration of the load. `SATURATION_S` overrides it.
 const BUSY: Duration = Duration::from_secs(20);
@@ -21,8 +21,7 @@ const CLIENTS: usize = 16;
 #[test]
 fn no_node_is_marked_down_while_all_cores_are_busy() -> Result<()> {
     let time = wait::duration_of("SATURATION_S", BUSY)?;
-    let cluster = Cluster::builder("saturation").shipped_timeouts().start()?;
-    cluster.define(DEFINITIONS)?;
+    let cluster = Cluster::builder("saturation").shipped_timeouts().start_app(TABLES)?;
     let hosts = hosts(&cluster)?;
     wait_all_up(&cluster, &hosts)?;
     let cores = thread::available_parallelism()?.get();

@@ -43,8 +43,8 @@ fn a_certificate_with_only_a_common_name_is_checked_by_its_chain() -> Result<()>
     let builder = Cluster::builder("import-name").nodes(1).secured();
     let builder = builder.listed(&["audit", "TLS", "certificate", "cql.tls_key"]);
     let [cert, key] = ["cert", "key"].map(|it| format!("cql.tls_{it}={}", pem.display()));
-    let cluster = builder.set(&cert).set(&key).start()?;
-    cluster.define_app(1, &["CREATE TABLE app.t (k int PRIMARY KEY)"])?;
+    let cluster =
+        builder.set(&cert).set(&key).start_app(&["CREATE TABLE app.t (k int PRIMARY KEY)"])?;
     let target = Cluster::builder("import-name-target").nodes(1).start()?;
     let importer = Importer::new(target.addresses()[0])?;
     let options = format!("--keyspace app --from {} --from-user admin", cluster.addresses()[0]);

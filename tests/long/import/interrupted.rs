@@ -20,8 +20,7 @@ fn ensure_copied(cluster: &Cluster, table: &str) -> Result<()> {
 fn one_partition_resumes_in_its_middle_unless_the_target_was_truncated() -> Result<()> {
     let table = "CREATE TABLE app.t (k int, c int, l list<int>, PRIMARY KEY (k, c)) \
                  WITH conflict = 'lww'";
-    let cluster = Cluster::builder("import-resume").nodes(1).start()?;
-    cluster.define_app(1, &[table])?;
+    let cluster = Cluster::builder("import-resume").nodes(1).start_app(&[table])?;
     let mut client = cluster.nodes()[0].client()?;
     for _ in 0..2 {
         let append = |c| format!("UPDATE app.t SET l = l + [{c}] WHERE k = 1 AND c = {c}");
@@ -58,8 +57,9 @@ fn one_partition_resumes_in_its_middle_unless_the_target_was_truncated() -> Resu
 
 #[test]
 fn counters_count_once_through_kills_and_a_lost_state_file() -> Result<()> {
-    let cluster = Cluster::builder("import-counters").nodes(1).start()?;
-    cluster.define_app(1, &["CREATE TABLE app.t (k int PRIMARY KEY, n counter, title text)"])?;
+    let cluster = Cluster::builder("import-counters")
+        .nodes(1)
+        .start_app(&["CREATE TABLE app.t (k int PRIMARY KEY, n counter, title text)"])?;
     let mut client = cluster.nodes()[0].client()?;
     let count = |k| format!("UPDATE app.t SET n = n + {k}, title = 'page {k}' WHERE k = {k}");
     load(&mut client, "COUNTER", ROWS, count)?;

@@ -277,8 +277,7 @@ impl<'a> Operator<'a> {
         if self.members.len() == NODES {
             (SEEDS..NODES).try_for_each(|_| self.leave(cluster))?;
         }
-        cluster.start_all()?;
-        cluster.wait_ready()?;
+        cluster.bring_up_all()?;
         self.members = (0..NODES).collect();
         self.beside_fault(cluster, || Ok(()))?;
         cluster.wait_settled(NODES)

@@ -31,8 +31,7 @@ fn a_missed_row_is_sent_once_whichever_nodes_have_hints() -> Result<()> {
         let builder = forgetful.fold(builder, |it, at| it.set_on(at, "testing.forget_hints=true"));
         // The handoff outlasts a round.
         let builder = builder.set("hints.rate=256KiB").listed(&["testing.forget_hints"]);
-        let mut cluster = builder.start()?;
-        cluster.define_app(3, &[TABLE])?;
+        let mut cluster = builder.start_app(&[TABLE])?;
         let clients = Clients::connect(cluster.addresses()[0])?;
         clients.fill(5_000)?;
         catches_up(&cluster, "the load")?;
@@ -58,8 +57,7 @@ pub(super) fn misses(
     rows: Range<u32>,
     per_second: u32,
 ) -> Result<()> {
-    cluster.node(2).kill()?;
-    cluster.wait_alive_count(2)?;
+    cluster.take_down(2)?;
     let (before, missed) = (Work::of(cluster, clients)?, rows.len() as u64);
     clients.write_all(rows.clone(), 1)?;
     cluster.bring_up(2)?;

@@ -16,8 +16,7 @@ const TABLE: &str = "CREATE TABLE app.locks (name text PRIMARY KEY, owner uuid, 
 /// lies between them, so it never gets the answer to a write.
 #[test]
 fn a_serial_read_resolves_an_acquisition_whose_outcome_is_unknown() -> Result<()> {
-    let cluster = Cluster::builder("locks-unknown").behind_proxies().start()?;
-    cluster.define_app(3, &[TABLE])?;
+    let cluster = Cluster::builder("locks-unknown").behind_proxies().start_app(&[TABLE])?;
     tokio::runtime::Runtime::new()?.block_on(acquire_without_an_answer(&cluster))?;
     cluster.finish()
 }

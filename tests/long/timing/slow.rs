@@ -7,7 +7,7 @@ use anyhow::{Result, ensure};
 use harness::proxy::Condition;
 use harness::{Client, Cluster, Consistency, admin, wait};
 
-use crate::failure::{DEFINITIONS, hosts, wait_all_up};
+use crate::failure::{TABLES, hosts, wait_all_up};
 
 /// Extra latency of the slow replica's responses.
 const DELAY: Duration = Duration::from_millis(300);
@@ -39,8 +39,7 @@ fn reads_served(node: IpAddr) -> Result<u64> {
 #[test]
 fn a_replica_behind_a_slow_link_is_asked_seldom_and_holds_up_no_read() -> Result<()> {
     let builder = Cluster::builder("slow-replica").shipped_timeouts().behind_proxies();
-    let cluster = builder.without_anti_entropy().start()?;
-    cluster.define(DEFINITIONS)?;
+    let cluster = builder.without_anti_entropy().start_app(TABLES)?;
     wait_all_up(&cluster, &hosts(&cluster)?)?;
     let [coordinator, slow] = [0, 2].map(|index| cluster.nodes()[index].address());
     let mut client = Client::connect(coordinator)?;

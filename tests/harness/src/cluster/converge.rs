@@ -21,11 +21,7 @@ const SETTLED_WITHIN: Duration = Duration::from_mins(1);
 impl Cluster {
     /// Waits until every running node sees exactly the running nodes as live.
     pub fn wait_alive(&self) -> Result<()> {
-        self.wait_alive_count(self.running().count() as u64)
-    }
-
-    /// Waits until every running node sees this many nodes as live.
-    pub fn wait_alive_count(&self, alive: u64) -> Result<()> {
+        let alive = self.running().count() as u64;
         self.running().try_for_each(|node| wait_sees(node, alive))
     }
 

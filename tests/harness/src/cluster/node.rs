@@ -245,6 +245,24 @@ impl Node {
         })
     }
 
+    /// Waits until the node is unready for a reason that contains `text`, and returns that reason.
+    pub fn wait_reason(&self, text: &str) -> Result<String> {
+        super::settle(text, || {
+            let (code, reason) = admin::readiness(self.plan.address)?;
+            ensure!(code == 503 && reason.contains(text), "{code}: {reason}");
+            Ok(reason)
+        })
+    }
+
+    /// Waits until the process exits with status 1 and `reason` in the last `lines` of its log.
+    pub fn expect_exit(&mut self, reason: &str, lines: usize) -> Result<()> {
+        let status = self.wait_end(super::READY_LIMIT)?;
+        let text = self.log()?;
+        let tail = log::tail(&text, lines);
+        ensure!(status.code() == Some(1) && tail.contains(reason), "{status}: {tail}");
+        Ok(())
+    }
+
     /// Waits until the process exits on its own.
     pub fn wait_end(&mut self, limit: Duration) -> Result<ExitStatus> {
         let address = self.plan.address;
