@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Result, ensure};
-use harness::cluster::settle;
+use harness::cluster::{settle, settle_true};
 use harness::commands::{command_on, run_on, succeed_on};
 use harness::{Advice, Cluster, admin, damage, log, place, threads};
 
@@ -106,9 +106,8 @@ fn a_damaged_sstable_fails_the_backup_until_the_advised_repair() -> Result<()> {
     let cluster = builder.set("gc.age=30s").start_app(&TABLE[..1])?;
     // The purge job schedules a scan of the rows that precede its first round. That scan could find
     // the damage before the backup does, so the table stays empty until then.
-    settle("the first round of purging", || {
-        ensure!(admin::counter(cluster.addresses()[0], "starling_purge_rounds_total")? > 0);
-        Ok(())
+    settle_true("the first round of purging", || {
+        Ok(admin::counter(cluster.addresses()[0], "starling_purge_rounds_total")? > 0)
     })?;
     let (home, node) = (place::scratch("backups-damaged")?, &cluster.nodes()[0]);
     let numbers: Vec<_> = (0..50_000).map(|it: u32| it.to_string()).collect();

@@ -3,7 +3,7 @@
 use std::fs;
 
 use anyhow::{Context as _, Result, ensure};
-use harness::cluster::{Builder, READY_LIMIT, settle};
+use harness::cluster::{Builder, READY_LIMIT, settle, settle_true};
 use harness::commands::command_on;
 use harness::{Advice, Cluster, Consistency, Node, admin, log, place};
 
@@ -120,10 +120,9 @@ fn a_reform_of_old_metadata_needs_consent_and_loses_no_row() -> Result<()> {
 
     cluster.node(0).start()?;
     cluster.wait_problem("lacks schema or membership changes")?;
-    settle("the other generation to count as down", || {
+    settle_true("the other generation to count as down", || {
         let states = admin::states(refuser)?;
-        ensure!(states.values().filter(|state| *state == "up").count() == 1);
-        Ok(())
+        Ok(states.values().filter(|state| *state == "up").count() == 1)
     })?;
     cluster.wait_ready()?;
     let csv = cluster.node(0).data_dir().with_extension("csv");

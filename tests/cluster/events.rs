@@ -7,7 +7,7 @@ use anyhow::{Result, ensure};
 use harness::cluster::settle;
 use harness::place::CQL_PORT;
 use harness::python::{self, Python};
-use harness::{Client, Cluster, Consistency, wait};
+use harness::{Client, Cluster, Consistency, threads, wait};
 use scylla::client::session::Session;
 use scylla::client::session_builder::SessionBuilder;
 
@@ -129,12 +129,8 @@ fn the_python_driver_learns_of_changes_without_asking() -> Result<()> {
     let mut cluster = Cluster::builder("events-python").start()?;
     let [first, _, victim] = cluster.addresses()[..] else { anyhow::bail!("three nodes") };
     let arguments = [first.to_string(), victim.to_string()];
-    let seen = std::thread::scope(|scope| {
-        let listening = scope.spawn(|| driver.run("events.py", &arguments, Duration::from_mins(3)));
-        let disturbed = disturb(&mut cluster);
-        let seen = listening.join().expect("the listener does not panic");
-        seen.and_then(|seen| disturbed.map(|()| seen))
-    })?;
+    let listen = |_: &_| driver.run("events.py", &arguments, Duration::from_mins(3));
+    let (seen, ()) = threads::beside(listen, || disturb(&mut cluster))?;
     eprintln!("{seen}");
     cluster.finish()
 }

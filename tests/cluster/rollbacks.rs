@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use harness::changes::Consumer;
-use harness::cluster::{Builder, settle};
+use harness::cluster::{Builder, settle, settle_true};
 use harness::commands::{run_on, starling, succeed};
 use harness::{Advice, Cluster, Consistency, Node, admin, log};
 
@@ -72,9 +72,8 @@ fn a_witness_that_returns_late_makes_a_serving_node_recover() -> Result<()> {
     cluster.wait_ready()?;
     assert_eq!(admin::status(address)?.store, store, "no live node knows better");
     cluster.node(witness).start()?;
-    settle("the node to recover under a new store id", || {
-        ensure!(admin::status(address)?.store != store && admin::is_ready(address));
-        Ok(())
+    settle_true("the node to recover under a new store id", || {
+        Ok(admin::status(address)?.store != store && admin::is_ready(address))
     })?;
     cluster.node(witness).stop()?;
     assert_eq!(keys(cluster.node(victim), Consistency::One)?, ["1"]);

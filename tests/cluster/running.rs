@@ -51,9 +51,7 @@ fn listed_scans(operator: &mut Client) -> Result<Vec<String>> {
 /// it has received, which can take longer than a stop waits for them.
 fn end_scans(scanner: Client, operator: &mut Client) -> Result<()> {
     drop(scanner);
-    wait::until("the end of all scans", LIMIT, || {
-        Ok(listed_scans(operator)?.is_empty().then_some(()))
-    })
+    wait::until_true("the end of all scans", LIMIT, || Ok(listed_scans(operator)?.is_empty()))
 }
 
 /// Reads responses up to the next error, which must be a cancellation.
@@ -139,7 +137,7 @@ fn a_truncate_does_not_restart_a_cancelled_scan() -> Result<()> {
             at.map(|at| Ok(rows.text(at, "id")?.to_owned())).transpose()
         })?;
         send_all(&mut operator, "TRUNCATE app.t", Consistency::All, 1)?;
-        wait::until("the truncation", LIMIT, || Ok((epoch()? > epoch_before).then_some(())))?;
+        wait::until_true("the truncation", LIMIT, || Ok(epoch()? > epoch_before))?;
         let cancelled = admin::change(coordinator, "cancel", &json!({ "id": id }));
         cluster.node(2).resume()?;
         match cancelled {

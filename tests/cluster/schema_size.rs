@@ -2,7 +2,7 @@
 
 use anyhow::{Result, ensure};
 use harness::Cluster;
-use harness::cluster::settle;
+use harness::cluster::settle_true;
 
 const KEYSPACE: &str =
     "CREATE KEYSPACE app WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}";
@@ -48,9 +48,8 @@ fn status_reports_failing_changes_until_the_seeds_agree_again() -> Result<()> {
     cluster.node(0).client()?.refusal(KEYSPACE)?;
     ensure!(cluster.problems()?.contains(STALLED), "{}", cluster.problems()?);
     cluster.node(1).start()?;
-    settle("the problem to end without another change", || {
-        ensure!(!cluster.problems()?.contains(STALLED));
-        Ok(())
+    settle_true("the problem to end without another change", || {
+        Ok(!cluster.problems()?.contains(STALLED))
     })?;
     cluster.finish()
 }

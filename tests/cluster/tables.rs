@@ -5,7 +5,7 @@ use std::thread;
 use std::time::Instant;
 
 use anyhow::{Result, ensure};
-use harness::cluster::settle;
+use harness::cluster::{settle, settle_true};
 use harness::cql::code::{INVALID, UNAVAILABLE};
 use harness::{Client, Cluster, Consistency, Reply, Writer, Writers, threads, wait};
 use parking_lot::Mutex;
@@ -94,10 +94,9 @@ fn truncate_waits_for_a_paused_node() -> Result<()> {
         awake.run("TRUNCATE app.t")?;
         anyhow::Ok(awake)
     });
-    settle("the coordinator to truncate the table", || {
+    settle_true("the coordinator to truncate the table", || {
         let old = observer.rows_at("SELECT v FROM app.t WHERE k = 1", Consistency::One)?;
-        ensure!(old.count() == 0);
-        Ok(())
+        Ok(old.count() == 0)
     })?;
     // Other schema changes give up on a paused node. The earlier TRUNCATE must outlast this one.
     observer.run("CREATE TABLE app.later (k int PRIMARY KEY)")?;

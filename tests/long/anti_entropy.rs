@@ -182,12 +182,12 @@ fn idle_nodes_give_the_space_of_their_journals_back() -> Result<()> {
             };
             Ok(tables.flat_map(fs::read).filter(is_journal).map(|table| table.len()).sum())
         };
-        wait::until("a flush of the journal", ROUND_LIMIT, || {
+        wait::until_true("a flush of the journal", ROUND_LIMIT, || {
             load(cluster.addresses()[0], 10_000)?;
-            Ok((journal_bytes()? > 200_000).then_some(()))
+            Ok(journal_bytes()? > 200_000)
         })?;
-        wait::until("the journal to shrink", Duration::from_mins(2), || {
-            Ok((journal_bytes()? < 80_000).then_some(()))
+        wait::until_true("the journal to shrink", Duration::from_mins(2), || {
+            Ok(journal_bytes()? < 80_000)
         })?;
         cluster.finish()?;
     }

@@ -14,7 +14,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use harness::cluster::settle;
+use harness::cluster::{settle, settle_true};
 use harness::commands::command_on;
 use harness::power::Mounted;
 use harness::wait::Outcome;
@@ -117,10 +117,10 @@ fn interrupt(node: &Node, folder: &Path) -> Result<()> {
     let mut restore =
         command_on(node.address(), &words)?.stderr(Stdio::null()).stdout(Stdio::null()).spawn()?;
     let note = folder.join("restored-all.json");
-    let noted = wait::until("a restore to have begun", LIMIT, || {
+    let noted = wait::until_true("a restore to have begun", LIMIT, || {
         ensure!(restore.try_wait()?.is_none(), "the restore exited before it could be killed");
         let text = fs::read_to_string(&note).unwrap_or_default();
-        Ok(text.contains("\"from\":[").then_some(()))
+        Ok(text.contains("\"from\":["))
     });
     restore.kill()?;
     restore.wait()?;
@@ -181,9 +181,8 @@ fn five_nodes_under_load_are_restored_into_three_with_every_version_and_no_delet
     let mut client = source.nodes()[1].client()?;
     WRITTEN.iter().try_for_each(|statement| client.run(statement))?;
     fill(&mut client)?;
-    settle("the short TTL to expire", || {
-        ensure!(client.rows("SELECT who FROM app.carts WHERE who = 'dave'")?.count() == 0);
-        Ok(())
+    settle_true("the short TTL to expire", || {
+        Ok(client.rows("SELECT who FROM app.carts WHERE who = 'dave'")?.count() == 0)
     })?;
     let before = shown(&source.nodes()[0], SHOWN)?;
     let promised = writing(&source, |writers| {

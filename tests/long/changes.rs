@@ -49,8 +49,8 @@ fn the_python_driver_misses_no_write_through_kills_moves_and_a_lost_disk() -> Re
     let mut arguments = vec![cluster.addresses()[0].to_string(), directory.display().to_string()];
     arguments.extend(TABLES.map(str::to_owned));
     let write_and_disturb = || {
-        wait::until("the consumer's positions", READY_LIMIT, || {
-            Ok(directory.join("started").exists().then_some(()))
+        wait::until_true("the consumer's positions", READY_LIMIT, || {
+            Ok(directory.join("started").exists())
         })?;
         let write = |writer: &mut Writer<'_>| load.write(writer);
         let disturbed = load.writers.run_while(write, || disturb(&mut cluster, &load, directory));

@@ -144,8 +144,8 @@ impl Faults<'_> {
     fn wait_recovered(&mut self) -> Result<()> {
         self.cluster.rejoin_all()?;
         let (value, token) = (self.counter.highest(), self.guarded.highest());
-        wait::until("more increments and a new lock holder", PROGRESS_LIMIT, || {
-            Ok((self.counter.highest() > value + 5 && self.guarded.highest() > token).then_some(()))
+        wait::until_true("more increments and a new lock holder", PROGRESS_LIMIT, || {
+            Ok(self.counter.highest() > value + 5 && self.guarded.highest() > token)
         })
     }
 }

@@ -156,7 +156,7 @@ impl Load {
     fn wait_progress(&self) -> Result<()> {
         let acknowledged = || sum(&self.keyed, |it| &it.acknowledged);
         let wanted = acknowledged() + 2 * i64::try_from(CLIENTS)?;
-        wait::until("increments", READY_LIMIT, || Ok((acknowledged() >= wanted).then_some(())))
+        wait::until_true("increments", READY_LIMIT, || Ok(acknowledged() >= wanted))
     }
 
     /// Compares the counters with the tallies. Returns the actors of each row.

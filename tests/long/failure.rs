@@ -32,8 +32,8 @@ pub(crate) fn wait_seen<'a>(
     for watcher in watchers {
         let address = watcher.address();
         let what = format!("{address} to see {other} {state}");
-        wait::until(&what, Duration::from_mins(1), || {
-            Ok((admin::states(address)?.get(&other).context("a member")? == state).then_some(()))
+        wait::until_true(&what, Duration::from_mins(1), || {
+            Ok(admin::states(address)?.get(&other).context("a member")? == state)
         })?;
     }
     Ok(())

@@ -88,9 +88,9 @@ fn leave_on_stop_decommissions_on_sigterm_or_logs_why_it_cannot() -> Result<()> 
         ensure!(admin::status(cluster.nodes()[3].address())?.host == now, "SIGINT made it leave");
         // A second signal interrupts the decommission, and the next start resumes it.
         cluster.node(3).signal("TERM")?;
-        wait::until("the leave to be agreed on", ENDS_WITHIN, || {
+        wait::until_true("the leave to be agreed on", ENDS_WITHIN, || {
             let status = admin::api(cluster.nodes()[0].address(), "status")?;
-            Ok((status["members"][3]["role"] == "leaving").then_some(()))
+            Ok(status["members"][3]["role"] == "leaving")
         })?;
         cluster.node(3).signal("TERM")?;
         ensure!(cluster.node(3).wait_end(ENDS_WITHIN)?.success());

@@ -83,9 +83,9 @@ impl Importer {
     /// Starts an import, and returns once its state file has counted `rows` rows.
     fn start_until(&self, options: &str, rows: usize) -> Result<Child> {
         let mut child = self.command(options)?.stdin(Stdio::null()).spawn()?;
-        let reached = wait::until("a checkpoint", LIMIT, || {
+        let reached = wait::until_true("a checkpoint", LIMIT, || {
             ensure!(child.try_wait()?.is_none(), "the import has ended before {rows} rows");
-            Ok((self.stored_rows() >= rows as u64).then_some(()))
+            Ok(self.stored_rows() >= rows as u64)
         });
         if reached.is_err() {
             child.kill()?;

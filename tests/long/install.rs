@@ -163,11 +163,11 @@ fn runs(program: &Path, settings: &Path) -> Result<()> {
     serve.arg("--data-dir").arg(directory.path().join("data"));
     serve.arg("--listen").arg(address.to_string());
     let mut node = serve.env_clear().stdin(Stdio::null()).stderr(File::create(&log)?).spawn()?;
-    let ready = wait::until("the node to be ready", READY_LIMIT, || {
+    let ready = wait::until_true("the node to be ready", READY_LIMIT, || {
         if let Some(status) = node.try_wait()? {
             bail!("it ended with {status}");
         }
-        Ok(admin::is_ready(address).then_some(()))
+        Ok(admin::is_ready(address))
     });
     if ready.is_err() {
         node.kill()?; // It must not outlive the test.

@@ -59,12 +59,12 @@ fn tab_completes_keywords_names_and_levels_from_the_live_schema() -> Result<()> 
     press(&mut shell, CTRL_C)?;
     // A table created by another client can be completed a moment later.
     place.cluster.define(&["CREATE TABLE shop.orders (id int PRIMARY KEY)"])?;
-    wait::until("the table of the other client", Duration::from_secs(30), || {
+    wait::until_true("the table of the other client", Duration::from_secs(30), || {
         press(&mut shell, "\r")?;
         shell.type_in("TRUNCATE shop.ord\t")?;
         let seen = plain(&shell.settle(|_| true)?);
         press(&mut shell, CTRL_C)?;
-        Ok(seen.contains("shop.orders").then_some(()))
+        Ok(seen.contains("shop.orders"))
     })?;
     shell.type_in("CONSISTENCY EACH\t")?;
     shell.settle(|seen| plain(seen).contains("CONSISTENCY EACH_QUORUM"))?;

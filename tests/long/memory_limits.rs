@@ -49,18 +49,22 @@ fn clients_that_read_no_responses_share_one_memory_limit_and_block_no_others() -
         slow.push(reader);
     }
     let (mut served, mut refused) = (0, 0);
-    wait::until("large responses for a reading client", std::time::Duration::from_mins(2), || {
-        ensure!(node.resident_bytes()? < before + 128 * MIB, "the bound is 32 MiB");
-        client.rows("SELECT v FROM app.t WHERE k = 2")?;
-        match client.query("SELECT v FROM app.t WHERE k = 1")? {
-            Reply::Rows(_) => served += 1,
-            Reply::Refused(refusal) if refusal.message.contains("cql.memory_max") => {
-                refused += 1;
+    wait::until_true(
+        "large responses for a reading client",
+        std::time::Duration::from_mins(2),
+        || {
+            ensure!(node.resident_bytes()? < before + 128 * MIB, "the bound is 32 MiB");
+            client.rows("SELECT v FROM app.t WHERE k = 2")?;
+            match client.query("SELECT v FROM app.t WHERE k = 1")? {
+                Reply::Rows(_) => served += 1,
+                Reply::Refused(refusal) if refusal.message.contains("cql.memory_max") => {
+                    refused += 1;
+                }
+                reply => anyhow::bail!("{reply:?}"),
             }
-            reply => anyhow::bail!("{reply:?}"),
-        }
-        Ok((served >= 20).then_some(()))
-    })?;
+            Ok(served >= 20)
+        },
+    )?;
     eprintln!("{served} long answers were served, {refused} refused");
     drop(slow);
     cluster.finish()

@@ -105,10 +105,10 @@ fn start(name: &str) -> Result<(Containers, Cluster)> {
 /// Waits until the nodes are nearly idle.
 fn rest(cluster: &Cluster) -> Result<()> {
     let cpu = || cluster.addresses().into_iter().map(admin::cpu_seconds).sum::<Result<f64>>();
-    wait::until("idle nodes", Duration::from_mins(3), || {
+    wait::until_true("idle nodes", Duration::from_mins(3), || {
         let before = cpu()?;
         sleep(Duration::from_secs(1));
-        Ok((cpu()? - before < 0.2).then_some(()))
+        Ok(cpu()? - before < 0.2)
     })
 }
 

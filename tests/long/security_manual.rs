@@ -236,8 +236,8 @@ impl Operator {
         self.run(WORKSTATION, anonymous)?;
         // An anonymous client stays connected until it is stopped.
         self.machines.start(WORKSTATION, "starling lock job --host 10.0.0.1 -- sleep 600")?;
-        wait::until("the client to be listed", READY_LIMIT, || {
-            Ok(self.follow_step("view clients")?.contains("10.0.0.100").then_some(()))
+        wait::until_true("the client to be listed", READY_LIMIT, || {
+            Ok(self.follow_step("view clients")?.contains("10.0.0.100"))
         })?;
         self.machines.stop(WORKSTATION, Signal::TERM)?;
         // A node may not have noticed yet that the anonymous shell has exited.

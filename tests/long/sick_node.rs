@@ -142,13 +142,13 @@ impl Load {
         }
         sickness.end(victim)?;
         if self.is_clock_wrong.load(SeqCst) {
-            wait::until("right timestamps", 2 * GRACE, || Ok((!is_ahead(victim)?).then_some(())))?;
+            wait::until_true("right timestamps", 2 * GRACE, || Ok(!is_ahead(victim)?))?;
             self.is_clock_wrong.store(false, SeqCst);
         }
         // Otherwise the other nodes would avoid the victim before its next fault.
-        wait::until("a healthy disk", READY_LIMIT, || {
+        wait::until_true("a healthy disk", READY_LIMIT, || {
             let log = victim.log()?;
-            Ok((log.rfind("the disk is sick") <= log.rfind("the disk has recovered")).then_some(()))
+            Ok(log.rfind("the disk is sick") <= log.rfind("the disk has recovered"))
         })?;
         cluster.wait_alive()?;
         writers.wait_requests(STEPS, |_| true)

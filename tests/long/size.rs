@@ -141,9 +141,9 @@ fn cpu(cluster: &Cluster) -> Result<f64> {
 
 fn until(what: &str, limit: Duration, mut is_so: impl FnMut() -> Result<bool>) -> Result<Duration> {
     let begun = wait::now();
-    wait::until(what, limit, || {
+    wait::until_true(what, limit, || {
         sleep(LOOK_EVERY);
-        Ok(is_so()?.then_some(()))
+        is_so()
     })?;
     Ok(begun.elapsed())
 }

@@ -5,12 +5,12 @@
 use std::fs;
 use std::net::IpAddr;
 use std::process::Command;
-use std::thread::{self, sleep};
+use std::thread::sleep;
 use std::time::Duration;
 
 use anyhow::{Result, anyhow, ensure};
 use harness::python::Python;
-use harness::{Cluster, place, wait};
+use harness::{Cluster, place, threads, wait};
 use serde_json::Value;
 
 const LOAD_SECONDS: &str = "20";
@@ -53,12 +53,11 @@ fn measure(
     fault: Fault,
     load: impl FnOnce() -> Result<Value> + Send,
 ) -> Result<String> {
-    let outcome = thread::scope(|scope| {
-        let load = scope.spawn(load);
+    let inject_later = || {
         sleep(BEFORE_FAULT);
-        inject(cluster, fault)?;
-        load.join().map_err(|_| anyhow!("the load has panicked"))?
-    })?;
+        inject(cluster, fault)
+    };
+    let (outcome, ()) = threads::beside(|_| load(), inject_later)?;
     cluster.wait_ready()?;
     cluster.wait_equal()?;
     let p99 = outcome["p99_ms"].as_f64().ok_or_else(|| anyhow!("no p99 in {outcome}"))?;

@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use harness::Cluster;
 use harness::changes::Event;
-use harness::cluster::settle;
+use harness::cluster::{settle, settle_true};
 use harness::cql::code::UNAVAILABLE;
 
 use super::{follow, insert, table, upsert};
@@ -39,10 +39,7 @@ fn a_position_survives_kills_and_one_lost_disk_but_not_two() -> Result<()> {
     ensure!(warning.contains(&down), "{warning:?}");
     cluster.rejoin(2)?;
     let repair = Event { is_repair: true, text: upsert(2, "hinted") };
-    settle("the hint to be an event", || {
-        ensure!(consumer.page(&mut client)?.contains(&repair));
-        Ok(())
-    })?;
+    settle_true("the hint to be an event", || Ok(consumer.page(&mut client)?.contains(&repair)))?;
     settle("a position to confirm the log", || {
         client.rows(POSITION)?;
         ensure!(client.rows(ACTIVE)?.shown()? == ["true", "true"]);

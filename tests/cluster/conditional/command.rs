@@ -136,7 +136,7 @@ impl User {
         command.args(["sh", "-c", script]).stdin(stdin).stdout(Stdio::null());
         let process = command.stderr(File::create(home.join("stderr"))?).spawn()?;
         let holder = Holder { process: Process(process), home };
-        wait::until("the command to start", LIMIT, || Ok(home.join("pid").exists().then_some(())))?;
+        wait::until_true("the command to start", LIMIT, || Ok(home.join("pid").exists()))?;
         Ok(holder)
     }
 }
@@ -150,7 +150,7 @@ impl Holder<'_> {
         let stat = format!("/proc/{}/stat", fs::read_to_string(&pid)?.trim());
         fs::remove_file(pid)?;
         let is_running = || fs::read_to_string(&stat).is_ok_and(|stat| !stat.contains(") Z "));
-        wait::until("the grandchild to end", limit, || Ok((!is_running()).then_some(())))?;
+        wait::until_true("the grandchild to end", limit, || Ok(!is_running()))?;
         Ok((status.code(), fs::read_to_string(self.home.join("stderr"))?))
     }
 }

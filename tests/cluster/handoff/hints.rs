@@ -1,7 +1,7 @@
 //! Hinted handoff delivers each missed row to a recovered replica once.
 
 use anyhow::{Result, ensure};
-use harness::cluster::{settle, settle_at};
+use harness::cluster::{settle_at, settle_true};
 use harness::{Cluster, Consistency, admin};
 
 use super::{cluster, pending, side_by_side, values};
@@ -137,10 +137,7 @@ fn many_hints_are_each_read_and_sent_once_and_anti_entropy_reads_none_of_their_r
     settle_at("all hints to be delivered", 0, || pending(&cluster))?;
     let rounds = || admin::counter(nodes[1], "starling_repair_rounds_total");
     let earlier = rounds()?;
-    settle("a whole round", || {
-        ensure!(rounds()? >= earlier + 3);
-        Ok(())
-    })?;
+    settle_true("a whole round", || Ok(rounds()? >= earlier + 3))?;
     let counts = [cluster.total("starling_hints_delivered_total")?, reads()? - before];
     ensure!(counts == [PARTITIONS * WIDTH; 2], "delivered and read: {counts:?}");
     cluster.finish()

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use harness::cluster::settle;
+use harness::cluster::{settle, settle_true};
 use harness::{Client, Cluster, Consistency, admin, damage, log, place, wait};
 
 use super::{searches, wait_built, wait_entries};
@@ -29,9 +29,8 @@ fn an_index_stays_complete_and_sheds_its_stale_entries() -> Result<()> {
     assert_eq!(matches(&mut client, 7)?, SIDE);
 
     // One node is killed around the start of its build, and another one loses its rows.
-    settle("the build to begin", || {
-        ensure!(cluster.nodes()[2].client()?.rows(&view("entry_count"))?.integer_at(0, 0)? > 0);
-        Ok(())
+    settle_true("the build to begin", || {
+        Ok(cluster.nodes()[2].client()?.rows(&view("entry_count"))?.integer_at(0, 0)? > 0)
     })?;
     cluster.node(2).kill()?;
     cluster.bring_up(2)?;

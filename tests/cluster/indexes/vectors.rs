@@ -1,7 +1,7 @@
 //! `ORDER BY … ANN OF` before and after the vectors are in memory.
 
-use anyhow::{Result, ensure};
-use harness::cluster::settle;
+use anyhow::Result;
+use harness::cluster::settle_true;
 use harness::{Client, Cluster, Consistency};
 
 use super::{wait_built, wait_entries};
@@ -66,10 +66,9 @@ fn rows_with_equal_vectors_are_found_filtered_and_changed_one_by_one() -> Result
     set("ok = true", 100..102)?;
     set("ok = true", COPIES - 1..COPIES)?;
     wait_entries(&mut client, "t_e_idx", (COPIES + 2).into())?;
-    settle("the graph", || {
+    settle_true("the graph", || {
         let index = client.rows("SELECT progress FROM system_views.indexes")?;
-        ensure!(index.bytes(0, "progress")? == 1.0_f64.to_be_bytes());
-        Ok(())
+        Ok(index.bytes(0, "progress")? == 1.0_f64.to_be_bytes())
     })?;
     assert_eq!(nearest(&mut client, "")?, ["21000", "21001", "0"]);
     let filtered =

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use driver::{Session, Tls};
-use harness::cluster::settle;
+use harness::cluster::settle_true;
 use harness::{Client, Cluster, Reply, place, wait};
 use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair, SanType, date_time_ymd};
 use rustls::sign::SingleCertAndKey;
@@ -120,10 +120,7 @@ fn a_certificate_logs_in_as_its_role_until_its_identity_is_dropped() -> Result<(
     ensure!(head()?.starts_with("HTTP/1.1 200"));
     fs::write(file("cas"), authority.pem())?;
     cluster.node(1).wait_logged("loaded new CAs")?;
-    settle("the removed CA to be refused", || {
-        ensure!(head()?.starts_with("HTTP/1.1 401"));
-        Ok(())
-    })?;
+    settle_true("the removed CA to be refused", || Ok(head()?.starts_with("HTTP/1.1 401")))?;
 
     admin.run("DROP IDENTITY 'spiffe://test/app'")?;
     app.drain()?;

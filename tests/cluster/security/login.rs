@@ -5,7 +5,7 @@ use std::net::{Shutdown, TcpStream};
 use std::sync::Arc;
 
 use anyhow::{Result, bail, ensure};
-use harness::cluster::{READY_LIMIT, settle};
+use harness::cluster::{READY_LIMIT, settle_true};
 use harness::cql::code::{BAD_CREDENTIALS, PROTOCOL_ERROR};
 use harness::cql::{frame_bytes, header_bytes, opcode, password_body, read_reply, startup_body};
 use harness::place::{ADMIN_PORT, CQL_PORT, INTERNODE_PORT};
@@ -99,9 +99,8 @@ fn strangers_take_neither_the_places_nor_the_logins_of_clients() -> Result<()> {
         let is_open = |mut socket: &TcpStream| {
             socket.read(&mut [0]).is_err_and(|error| error.kind() == ErrorKind::WouldBlock)
         };
-        settle("the oldest connections to be closed", || {
-            ensure!(!silent[..2 * PENDING_MAX].iter().any(is_open));
-            Ok(())
+        settle_true("the oldest connections to be closed", || {
+            Ok(!silent[..2 * PENDING_MAX].iter().any(is_open))
         })?;
         ensure!(silent.last().is_some_and(is_open), "the newest connection to {port} is closed");
         Client::log_in(node, "app", "first secret")?;

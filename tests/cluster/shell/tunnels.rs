@@ -38,9 +38,9 @@ fn the_shell_prefers_a_tunnel_and_an_application_uses_all_nodes() -> Result<()> 
     let host = tunnel.host.clone();
     let session = runtime.block_on(driver::Session::builder().contact(&host).connect())?;
     let mut used = BTreeSet::new();
-    wait::until("requests to all nodes", std::time::Duration::from_mins(1), || {
+    wait::until_true("requests to all nodes", std::time::Duration::from_mins(1), || {
         used.insert(runtime.block_on(session.execute(WHO))?.coordinator.host);
-        Ok((used.len() == nodes.len()).then_some(()))
+        Ok(used.len() == nodes.len())
     })?;
     drop(session);
 

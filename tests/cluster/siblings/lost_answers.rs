@@ -8,7 +8,7 @@ use anyhow::{Context as _, Result, ensure};
 use harness::cluster::settle;
 use harness::cql::code::WRITE_TIMEOUT;
 use harness::proxy::Condition;
-use harness::{Cluster, Consistency, Reply};
+use harness::{Cluster, Consistency, threads};
 
 use super::{Seen, seen};
 
@@ -43,18 +43,11 @@ fn write_unheard(
 ) -> Result<()> {
     let mut client = cluster.nodes()[COORDINATOR].client()?;
     cluster.links().set_all(&Condition::mute());
-    let reply = std::thread::scope(|scope| {
-        let insert = format!("INSERT INTO app.t (k, v) VALUES ({key}, 'unheard')");
-        let writer = scope.spawn(move || client.query(&insert));
-        let done = meanwhile();
-        let reply = writer.join().expect("a writer does not panic");
-        done.and(reply)
-    });
+    let insert = format!("INSERT INTO app.t (k, v) VALUES ({key}, 'unheard')");
+    let outcome = threads::beside(|_| client.refusal(&insert), meanwhile);
     cluster.links().heal();
-    match reply? {
-        Reply::Refused(refusal) => assert_eq!(refusal.code, WRITE_TIMEOUT, "{refusal:?}"),
-        reply => anyhow::bail!("expected a write timeout, got {reply:?}"),
-    }
+    let (refusal, ()) = outcome?;
+    assert_eq!(refusal.code, WRITE_TIMEOUT, "{refusal:?}");
     Ok(())
 }
 

@@ -4,7 +4,7 @@ use std::fs;
 use std::net::IpAddr;
 
 use anyhow::{Context as _, Result, ensure};
-use harness::cluster::settle;
+use harness::cluster::{settle, settle_true};
 use harness::commands::{run_on, succeed_on};
 use harness::{Client, Cluster, Consistency, admin, log, wait};
 
@@ -46,10 +46,7 @@ fn a_failure_shows_in_the_events_and_the_status_and_takes_nothing_from_the_chart
     // A node that starts during the outage learns its time, the name, the release and the past.
     cluster.node(1).stop()?;
     cluster.node(1).start()?;
-    settle("the time of the outage", || {
-        ensure!(member(nodes[1])? == known);
-        Ok(())
-    })?;
+    settle_true("the time of the outage", || Ok(member(nodes[1])? == known))?;
     settle("the dead node's writes", || is_charted(nodes[1]))?;
     let select = "SELECT * FROM system_views.nodes WHERE state = 'down'";
     for words in

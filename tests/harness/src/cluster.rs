@@ -40,7 +40,7 @@ use crate::transient::{Transient, forbid_retry};
 use crate::{Client, TestRng, TestSecret, admin, log};
 
 pub use converge::{
-    MOVED_WITHIN, settle, settle_at, wait_equal_at, wait_for_request, wait_settled_at,
+    MOVED_WITHIN, settle, settle_at, settle_true, wait_equal_at, wait_for_request, wait_settled_at,
 };
 pub use node::Node;
 

@@ -67,6 +67,15 @@ pub fn until<T>(
     }
 }
 
+/// Polls until `probe` returns `true`. An error from `probe` ends the wait.
+pub fn until_true(
+    what: &str,
+    limit: Duration,
+    mut probe: impl FnMut() -> Result<bool>,
+) -> Result<()> {
+    until(what, limit, || Ok(probe()?.then_some(())))
+}
+
 /// Retries `probe` until it succeeds. On timeout, returns its last error.
 pub fn until_ok<T>(what: &str, limit: Duration, mut probe: impl FnMut() -> Result<T>) -> Result<T> {
     let start = now();

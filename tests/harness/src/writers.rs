@@ -127,7 +127,7 @@ impl Writers {
         let awaited = (0..self.count).filter(|number| is_awaited(*number));
         let goals: Vec<_> = awaited.map(|number| (number, requests(number) + more)).collect();
         let is_reached = || goals.iter().all(|(number, goal)| requests(*number) >= *goal);
-        wait::until("the clients' progress", PROGRESS_LIMIT, || Ok(is_reached().then_some(())))
+        wait::until_true("the clients' progress", PROGRESS_LIMIT, || Ok(is_reached()))
     }
 
     /// Describes the outcomes of the writes in one line.

@@ -92,10 +92,10 @@ fn wait_compacted(cluster: &Cluster) -> Result<()> {
         let tables = paths.filter(|path| path.extension().is_some_and(|it| it == "sst"));
         tables.map(|path| (bytes_in(&path), path)).collect()
     };
-    wait::until("the compactions to end", LIMIT, || {
+    wait::until_true("the compactions to end", LIMIT, || {
         let before = tables();
         thread::sleep(Duration::from_secs(3));
-        Ok((tables() == before).then_some(()))
+        Ok(tables() == before)
     })
 }
 

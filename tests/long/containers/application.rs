@@ -6,7 +6,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use harness::cluster::settle;
+use harness::cluster::{settle, settle_true};
 use harness::compose::{Compose, NODES};
 use harness::manual::examples;
 use harness::place::{self, Network};
@@ -34,10 +34,10 @@ fn one_application_runs_everywhere_and_outlives_each_data_center() -> Result<()>
     playground.args(["playground", "--listen", &host]).env("HOME", home.path());
     // The playground stops its nodes at the end of its input, and thus also after a failure.
     let mut playground = playground.stdin(Stdio::piped()).spawn()?;
-    settle("the playground", || {
-        ensure!((0..3).all(|node| admin::is_ready(network.address(node))));
-        Ok(())
-    })?;
+    settle_true(
+        "the playground",
+        || Ok((0..3).all(|node| admin::is_ready(network.address(node)))),
+    )?;
     define_as_readme(&host)?;
     run_both(&host)?;
     ensure!(playground.wait()?.success());

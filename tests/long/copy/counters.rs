@@ -51,9 +51,8 @@ fn rows_whose_writes_time_out_count_once() -> Result<()> {
     let node = place.cluster.addresses()[0];
     let copy = "COPY app.t FROM 'in.csv' WITH INGESTRATE = 100";
     let mut child = place.begin(copy, &place.path("said"))?;
-    let await_metric = |name: &str| {
-        wait::until(name, LIMIT, || Ok((admin::counter(node, name)? > 0).then_some(())))
-    };
+    let await_metric =
+        |name: &str| wait::until_true(name, LIMIT, || Ok(admin::counter(node, name)? > 0));
     await_metric("starling_receipts_stored_total")?;
     let others = &place.cluster.nodes()[1..];
     others.iter().try_for_each(Node::pause)?;

@@ -68,9 +68,9 @@ fn rows_from_a_slow_pipe_are_written_at_once_and_lose_to_later_writes() -> Resul
     let mut lines = copy.stdin.take().context("it is piped")?;
     lines.write_all(b"1,1,a,1,first\n")?;
     let select = "SELECT v FROM app.t WHERE k = 1 AND c = 1";
-    wait::until("the first row", LIMIT, || {
+    wait::until_true("the first row", LIMIT, || {
         let found = client.rows(select)?;
-        Ok((found.texts("v")? == ["first"]).then_some(()))
+        Ok(found.texts("v")? == ["first"])
     })?;
     client.run("UPDATE app.t SET v = 'later' WHERE k = 1 AND c = 1")?;
     lines.write_all(b"1,1,a,1,second\n")?;

@@ -82,8 +82,8 @@ fn a_full_disk_refuses_writes_serves_reads_and_deletes_and_takes_writes_again_wh
     }
     fs::remove_file(&ballast)?;
     for _ in 0..REFUSALS {
-        wait::until("writes to be accepted again", END_LIMIT, || {
-            Ok(write(&mut client, &mut next, &mut acknowledged)?.then_some(()))
+        wait::until_true("writes to be accepted again", END_LIMIT, || {
+            Ok(write(&mut client, &mut next, &mut acknowledged)?)
         })?;
     }
     check(&mut client, &acknowledged)?;
@@ -125,8 +125,8 @@ fn repeated_overwrites_do_not_fill_a_disk_permanently() -> Result<()> {
     let mut client = cluster.nodes()[0].client()?;
     for round in 0..ROUNDS {
         for key in 0..AGAIN_ROWS {
-            wait::until("a write to be accepted", END_LIMIT * 2, || {
-                Ok(write_again(&mut client, key, round)?.then_some(()))
+            wait::until_true("a write to be accepted", END_LIMIT * 2, || {
+                write_again(&mut client, key, round)
             })?;
         }
     }
@@ -154,9 +154,7 @@ fn truncate_frees_space_on_a_full_disk() -> Result<()> {
     eprintln!("{key} rows fill the disk");
     client.run("TRUNCATE app.t")?;
     for key in 0..AGAIN_ROWS {
-        wait::until("a write after TRUNCATE", END_LIMIT, || {
-            Ok(write_again(&mut client, key, 1)?.then_some(()))
-        })?;
+        wait::until_true("a write after TRUNCATE", END_LIMIT, || write_again(&mut client, key, 1))?;
     }
     cluster.node(0).stop()?;
     drop(mounted);

@@ -77,8 +77,8 @@ fn wait_written(output: &Path, process: u32) -> Result<()> {
         let event = line.strip_prefix(&process).map(str::trim_start);
         event.is_some_and(|event| event.starts_with("+++ exited"))
     };
-    wait::until("the end of the trace", Duration::from_secs(30), || {
-        Ok(fs::read_to_string(output)?.lines().any(is_end).then_some(()))
+    wait::until_true("the end of the trace", Duration::from_secs(30), || {
+        Ok(fs::read_to_string(output)?.lines().any(is_end))
     })
 }
 

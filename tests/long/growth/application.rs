@@ -5,13 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
-use std::thread;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use futures::TryStreamExt as _;
 use futures::future::join_all;
 use harness::place::CQL_PORT;
+use harness::threads;
 use parking_lot::Mutex;
 use scylla::client::execution_profile::ExecutionProfile;
 use scylla::client::session::Session;
@@ -112,20 +112,17 @@ impl Application {
 
     /// Runs the workload during `happens`. Fails if a read misses a row or finds a deleted one.
     pub(crate) fn run_while(&self, happens: impl FnOnce() -> Result<()>) -> Result<Errors> {
-        let stop = AtomicBool::new(false);
-        let work = async |table| {
+        let work = async |table, stop: &AtomicBool| {
             while !stop.load(Ordering::Relaxed) {
                 self.act(table).await;
                 tokio::time::sleep(PAUSE).await;
             }
         };
-        thread::scope(|scope| {
+        let load = |stop: &AtomicBool| {
             let tables = self.tables.iter().flat_map(|table| [table; WRITERS_PER_TABLE]);
-            scope.spawn(|| self.runtime.block_on(join_all(tables.map(&work))));
-            let happened = happens();
-            stop.store(true, Ordering::Relaxed);
-            happened
-        })?;
+            Ok(self.runtime.block_on(join_all(tables.map(|table| work(table, stop)))))
+        };
+        threads::beside(load, happens)?;
         let errors = std::mem::take(&mut *self.errors.lock());
         ensure!(errors.wrong.is_empty(), "{:#?}", errors.wrong);
         Ok(errors)

@@ -99,9 +99,9 @@ fn scatter(number: i64) -> i64 {
 
 /// Polls slowly. The timeout is long because streaming yields to clients on a busy machine.
 fn until(what: &str, mut is_so: impl FnMut() -> Result<bool>) -> Result<()> {
-    wait::until(what, 10 * MOVED_WITHIN, || {
+    wait::until_true(what, 10 * MOVED_WITHIN, || {
         thread::sleep(LOOK_EVERY);
-        Ok(is_so()?.then_some(()))
+        is_so()
     })
 }
 

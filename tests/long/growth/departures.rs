@@ -14,9 +14,7 @@ use serde_json::json;
 fn wait_writing(cluster: &Cluster, node: usize) -> Result<()> {
     let mutations = || admin::counter(cluster.addresses()[node], admin::MUTATIONS);
     let before = mutations()?;
-    wait::until("the client to write", READY_LIMIT, || {
-        Ok((mutations()? > before + 300).then_some(()))
-    })
+    wait::until_true("the client to write", READY_LIMIT, || Ok(mutations()? > before + 300))
 }
 
 fn leave_and_restart(cluster: &mut Cluster) -> Result<()> {

@@ -112,11 +112,11 @@ fn a_keyspace_expands_to_a_new_data_center_under_load() -> Result<()> {
         // In the end, only the new nodes have the rows.
         ["'datacenter1': 3, 'east': 2", "'east': 2"].into_iter().try_for_each(|copies| {
             cluster.define(&[&alter(copies)])?;
-            wait::until("the new replica sets to take over", MOVED_WITHIN, || {
+            wait::until_true("the new replica sets to take over", MOVED_WITHIN, || {
                 let first = admin::api(cluster.addresses()[0], "digests")?;
                 let holds =
                     first["tables"]["app.last"].as_object().is_some_and(|it| !it.is_empty());
-                Ok((holds == copies.contains("datacenter1")).then_some(()))
+                Ok(holds == copies.contains("datacenter1"))
             })?;
             cluster.wait_settled(5)
         })
@@ -167,7 +167,7 @@ fn kill(cluster: &mut Cluster, grows: bool, victim: Victim, state: State) -> Res
     let dropped = || metric(source, "starling_moved_rows_given_total");
     let waits = || metric(newcomer, "starling_moves_waiting") > 0;
     let is_joint = || metric(proposer, "starling_moves_joint") > 0;
-    if wait::until("a plan", WATCH_MAX, || Ok(waits().then_some(()))).is_err() {
+    if wait::until_true("a plan", WATCH_MAX, || Ok(waits())).is_err() {
         return Ok(false);
     }
     let (begun, before) = (wait::now(), (copied(), dropped()));

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use anyhow::{Result, ensure};
 use harness::admin::{self, status};
-use harness::cluster::{MOVED_WITHIN, settle};
+use harness::cluster::{MOVED_WITHIN, settle, settle_true};
 use harness::commands::{run_on, succeed};
 use harness::{Advice, Cluster, Consistency, Node, wait};
 
@@ -299,10 +299,7 @@ fn a_successor_that_has_joined_is_removed_after_the_volume_returns() -> Result<(
 fn without_recorded_names_replace_waits_and_join_warns() -> Result<()> {
     let mut cluster = start("volume-unnamed", "join")?;
     let addresses = cluster.addresses();
-    settle("the name to be known", || {
-        ensure!(cluster.command(0, &["status"])?.contains("db-2"));
-        Ok(())
-    })?;
+    settle_true("the name to be known", || Ok(cluster.command(0, &["status"])?.contains("db-2")))?;
     let old = lose_volume(&mut cluster, 2)?;
     cluster.node(2).replace_address(addresses[3]);
     cluster.bring_up(2)?;

@@ -164,6 +164,11 @@ pub fn settle_at<T: PartialEq<E> + Debug, E: Debug + Copy>(
     })
 }
 
+/// Like [`settle`], until `probe` returns `true`.
+pub fn settle_true(what: &str, probe: impl FnMut() -> Result<bool>) -> Result<()> {
+    settle_at(what, true, probe)
+}
+
 /// Waits until a CQL socket of a paused node has more unread bytes than a keepalive has.
 pub fn wait_for_request(node: IpAddr) -> Result<()> {
     let IpAddr::V4(node) = node else { bail!("{node} is not an IPv4 address") };

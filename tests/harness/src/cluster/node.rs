@@ -101,7 +101,7 @@ impl Node {
     /// Waits until the node has logged `text`.
     pub fn wait_logged(&self, text: &str) -> Result<()> {
         let what = format!("{} to log {text:?}", self.plan.address);
-        wait::until(&what, super::READY_LIMIT, || Ok(self.log()?.contains(text).then_some(())))
+        wait::until_true(&what, super::READY_LIMIT, || Ok(self.log()?.contains(text)))
     }
 
     /// Whether the node has been started and not stopped since.
@@ -239,9 +239,9 @@ impl Node {
     /// Waits until the node is ready.
     pub fn wait_ready(&mut self, limit: Duration) -> Result<()> {
         let address = self.plan.address;
-        wait::until(&format!("{address} to be ready"), limit, || {
+        wait::until_true(&format!("{address} to be ready"), limit, || {
             self.expect_alive()?;
-            Ok(admin::is_ready(address).then_some(()))
+            Ok(admin::is_ready(address))
         })
     }
 
