@@ -59,8 +59,7 @@ fn prepared_statements_and_texts_go_together() -> Result<()> {
             statements: vec![(BatchStatement::Prepared(&[7; 16]), vec![])],
             ..batch.clone()
         };
-        let Reply::Refused(refusal) = client.batch(&unknown)? else { anyhow::bail!("done") };
-        assert_eq!(refusal.code, UNPREPARED);
+        assert_eq!(client.batch(&unknown)?.refusal()?.code, UNPREPARED);
 
         let spanning = |batch_kind, partitions: Range<i32>| Batch {
             kind: batch_kind,

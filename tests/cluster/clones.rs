@@ -66,9 +66,7 @@ fn copy(from: &Node, to: &Node) -> Result<()> {
 }
 
 fn rows(node: &Node, query: &str) -> Result<Vec<String>> {
-    let mut rows = settle(query, || node.client()?.rows_at(query, Consistency::All)?.shown())?;
-    rows.sort();
-    Ok(rows)
+    settle(query, || node.client()?.rows_at(query, Consistency::All)?.sorted())
 }
 
 fn start(cluster: &mut Cluster) -> Result<()> {

@@ -41,7 +41,7 @@ fn side_by_side(
     threads::each(0..clients, |number| work(&mut Client::connect(node)?, number)).map(drop)
 }
 
-/// The values of a row at this level, through this node.
+/// The sorted values of a row at this level, through this node.
 fn values(client: &mut Client, table: &str, key: i32, level: Consistency) -> Result<Vec<String>> {
-    client.rows_at(&format!("SELECT v FROM app.{table} WHERE k = {key}"), level)?.texts("v")
+    client.rows_at(&format!("SELECT v FROM app.{table} WHERE k = {key}"), level)?.sorted()
 }

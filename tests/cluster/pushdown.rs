@@ -29,8 +29,7 @@ fn fill(cluster: &Cluster, mode: &str, rows: usize, bytes: usize) -> Result<()> 
 }
 
 fn expect(client: &mut Client, select: &str, level: Consistency, wanted: &[&str]) -> Result<()> {
-    let mut found = client.rows_at(select, level)?.shown()?;
-    found.sort();
+    let found = client.rows_at(select, level)?.sorted()?;
     ensure!(found == wanted, "{select}: {found:?}");
     Ok(())
 }

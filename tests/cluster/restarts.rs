@@ -6,6 +6,7 @@ use std::process::Command;
 use anyhow::{Context as _, Result, ensure};
 use harness::cluster::{READY_LIMIT, settle};
 use harness::commands::succeed_on;
+use harness::damage::Kind;
 use harness::{Cluster, Consistency, log, place, wait};
 
 #[test]
@@ -40,11 +41,8 @@ fn a_node_that_has_lost_writes_without_another_replica_logs_an_error() -> Result
         let update = "UPDATE app.t SET v = 1 WHERE k IN (1, 2, 3, 4, 5, 6)";
         settle("a write", || node.client()?.run(update))?;
         node.kill()?;
-        for file in std::fs::read_dir(node.data_dir().join("rows"))? {
-            let path = file?.path();
-            if path.extension().is_some_and(|it| it == "log") {
-                std::fs::write(path, "")?;
-            }
+        for path in Kind::Log.files(&node.data_dir())? {
+            std::fs::write(path, "")?;
         }
         node.start()?;
         node.wait_ready(READY_LIMIT)?;

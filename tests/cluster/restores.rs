@@ -6,6 +6,7 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, Result, ensure};
 use harness::commands::{LIMIT, command_on};
+use harness::damage::Kind;
 use harness::manual::examples;
 use harness::{Cluster, admin, place, wait};
 use tempfile::TempDir;
@@ -46,9 +47,7 @@ impl Operator {
 }
 
 fn sorted(cluster: &Cluster, select: &str) -> Result<Vec<String>> {
-    let mut rows = cluster.nodes()[0].client()?.rows(select)?.shown()?;
-    rows.sort();
-    Ok(rows)
+    cluster.nodes()[0].client()?.rows(select)?.sorted()
 }
 
 #[test]
@@ -187,16 +186,13 @@ fn damaged_parts_are_left_out_until_none_is_left() -> Result<()> {
     operator.run(&cluster, "backup HOME/monday", 0)?;
     let parts: Vec<_> = fs::read_dir(operator.0.path().join("monday"))?.collect();
     for (part, count) in parts.into_iter().zip(1..) {
-        for file in fs::read_dir(part?.path().join("rows"))? {
-            let path = file?.path();
-            if path.extension().is_some_and(|it| it == "sst") {
-                let mut content = fs::read(&path)?;
-                content[10] ^= 1;
-                // The file is a hard link into the store. The second part loses it.
-                fs::remove_file(&path)?;
-                if count != 2 {
-                    fs::write(&path, content)?;
-                }
+        for path in Kind::Table.files(&part?.path())? {
+            let mut content = fs::read(&path)?;
+            content[10] ^= 1;
+            // The file is a hard link into the store. The second part loses it.
+            fs::remove_file(&path)?;
+            if count != 2 {
+                fs::write(&path, content)?;
             }
         }
         cluster.define(&["TRUNCATE app.t"])?;

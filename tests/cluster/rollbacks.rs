@@ -18,9 +18,7 @@ fn builder(name: &str) -> Builder {
 }
 
 fn keys(node: &Node, level: Consistency) -> Result<Vec<String>> {
-    let mut keys = node.client()?.rows_at("SELECT k FROM app.t", level)?.shown()?;
-    keys.sort();
-    Ok(keys)
+    node.client()?.rows_at("SELECT k FROM app.t", level)?.sorted()
 }
 
 pub(crate) fn declare(node: &Node, options: &[&str]) -> Result<String> {

@@ -45,8 +45,7 @@ fn after_truncate_no_node_shows_an_older_row_and_newer_ones_stay() -> Result<()>
     for key in 0..50 {
         clients[0].run(&format!("INSERT INTO app.t (k, v) VALUES ({key}, 'old')"))?;
     }
-    let context = clients[0].rows("SELECT context() FROM app.t WHERE k = 1")?;
-    let context = harness::cql::blob_literal(context.bytes(0, "context()")?);
+    let context = clients[0].context_of("app.t WHERE k = 1")?;
     ensure!(clients[1].query("TRUNCATE app.t")? == Reply::Void, "expected a void result");
     for client in &mut clients {
         for key in 0..50 {

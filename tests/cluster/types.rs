@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use harness::python::{self, Python};
-use harness::{Client, Cluster, Reply};
+use harness::{Client, Cluster};
 use serde_json::Value;
 
 /// The CREATE TABLE suffix for each kind of table.
@@ -18,13 +18,9 @@ const TABLES: &[&str] = &["", " WITH conflict = 'lww'"];
 
 /// Returns the bytes of the first cell of a result.
 fn cell(client: &mut Client, select: &str) -> Result<Option<Vec<u8>>> {
-    match client.query(select)? {
-        Reply::Rows(rows) => {
-            ensure!(rows.count() == 1, "{select} has {} rows", rows.count());
-            Ok(rows.cells[0][0].clone())
-        }
-        reply => anyhow::bail!("{select}: {reply:?}"),
-    }
+    let rows = client.rows(select)?;
+    ensure!(rows.count() == 1, "{select} has {} rows", rows.count());
+    Ok(rows.cells[0][0].clone())
 }
 
 /// Formats the first bytes for a failure message.

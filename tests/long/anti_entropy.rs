@@ -4,13 +4,13 @@
 
 use std::fs;
 use std::net::IpAddr;
-use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use harness::cluster::{settle, wait_equal_at};
+use harness::commands::command_on;
 use harness::cql::{Batch, BatchStatement};
-use harness::{Client, Cluster, Consistency, Reply, admin, log, place, threads, wait};
+use harness::{Client, Cluster, Consistency, Reply, admin, log, threads, wait};
 use serde_json::{Value, json};
 
 /// Rows per CQL partition, written in one batch.
@@ -73,9 +73,7 @@ fn forget(node: IpAddr, rows: usize, partitions: usize) -> Result<()> {
 
 /// Runs `starling repair --wait`, which must succeed, and returns its output.
 fn repair_output(node: IpAddr, more: &[&str]) -> Result<String> {
-    let mut command = Command::new(place::binary()?);
-    command.args(["repair", "--wait", "--host"]).arg(node.to_string()).args(more);
-    wait::output(&mut command, ROUND_LIMIT)
+    wait::output(command_on(node, &["repair", "--wait"])?.args(more), ROUND_LIMIT)
 }
 
 /// Like [`repair_output`], but returns the JSON output.

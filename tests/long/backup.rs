@@ -16,6 +16,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use harness::cluster::{settle, settle_true};
 use harness::commands::command_on;
+use harness::damage::Kind;
 use harness::power::Mounted;
 use harness::wait::Outcome;
 use harness::{Client, Cluster, Consistency, Node, Writer, Writers, admin, place, wait};
@@ -112,11 +113,11 @@ fn writing<T>(cluster: &Cluster, work: impl FnOnce(&Writers) -> Result<T>) -> Re
 }
 
 /// Starts a restore and kills it once it has saved some progress.
-fn interrupt(node: &Node, folder: &Path) -> Result<()> {
-    let words = ["restore", folder.to_str().context("the path is not UTF-8")?];
+fn interrupt(node: &Node, folder: &str) -> Result<()> {
+    let words = ["restore", folder];
     let mut restore =
         command_on(node.address(), &words)?.stderr(Stdio::null()).stdout(Stdio::null()).spawn()?;
-    let note = folder.join("restored-all.json");
+    let note = format!("{folder}/restored-all.json");
     let noted = wait::until_true("a restore to have begun", LIMIT, || {
         ensure!(restore.try_wait()?.is_none(), "the restore exited before it could be killed");
         let text = fs::read_to_string(&note).unwrap_or_default();
@@ -127,7 +128,7 @@ fn interrupt(node: &Node, folder: &Path) -> Result<()> {
     noted
 }
 
-fn parts(folder: &Path) -> Result<Vec<PathBuf>> {
+fn parts(folder: &str) -> Result<Vec<PathBuf>> {
     let entries = fs::read_dir(folder)?.map(|entry| Ok(entry?.path()));
     let mut entries = entries.collect::<Result<Vec<_>>>()?;
     entries.retain(|path| path.is_dir());
@@ -135,29 +136,26 @@ fn parts(folder: &Path) -> Result<Vec<PathBuf>> {
 }
 
 /// Checks that a restore reports corrupt or missing parts before it sends anything.
-fn check_refusals(node: &Node, folder: &Path) -> Result<()> {
-    let name = folder.to_str().context("the path is not UTF-8")?;
+fn check_refusals(node: &Node, folder: &str) -> Result<()> {
     let part = parts(folder)?.pop().context("a part")?;
-    let away = folder.with_extension("away");
+    let away = format!("{folder}.away");
     fs::rename(&part, &away)?;
-    let missing = refusal(node, &["restore", name])?;
+    let missing = refusal(node, &["restore", folder])?;
     ensure!(missing.starts_with("missing backup part of 127."), "{missing}");
     fs::rename(&away, &part)?;
-    let tables = fs::read_dir(part.join("rows"))?.map(|entry| Ok(entry?.path()));
-    let tables = tables.collect::<Result<Vec<_>>>()?;
-    let tables = tables.iter().filter(|path| path.extension().is_some_and(|it| it == "sst"));
+    let tables = Kind::Table.files(&part)?;
     // The property `rocksdb.column.family.name` tells rows from the journal, which is not restored.
     let has_rows = |content: Vec<u8>| content.windows(8).any(|it| it == b"namerows");
-    let tables = tables.filter(|path| fs::read(path).is_ok_and(has_rows));
+    let tables = tables.iter().filter(|path| fs::read(path).is_ok_and(has_rows));
     let table = tables.max_by_key(|path| fs::metadata(path).map_or(0, |it| it.len()));
     let table = table.context("a table file")?;
-    let (content, kept) = (fs::read(table)?, folder.with_extension("sst"));
+    let (content, kept) = (fs::read(table)?, format!("{folder}.sst"));
     fs::rename(table, &kept)?;
     let mut spoilt = content.clone();
     spoilt[content.len() / 3] ^= 1;
     for (content, cause) in [(&spoilt, "damaged"), (&content[1..].to_vec(), "bytes instead of")] {
         fs::write(table, content)?;
-        let refused = refusal(node, &["restore", name])?;
+        let refused = refusal(node, &["restore", folder])?;
         let is_named = refused.contains(part.to_str().context("the path is not UTF-8")?);
         ensure!(refused.contains(cause) && is_named, "{refused}");
     }
@@ -173,9 +171,7 @@ fn check_refusals(node: &Node, folder: &Path) -> Result<()> {
 #[test]
 fn five_nodes_under_load_are_restored_into_three_with_every_version_and_no_deleted_row()
 -> Result<()> {
-    let home = place::scratch("backup-folders")?;
-    let folder = home.path().join("monday");
-    let name = folder.to_str().context("the path is not UTF-8")?;
+    let (_home, folder) = place::scratch_path("monday")?;
     let source = Cluster::builder("backup").nodes(5).start()?;
     source.define(DEFINITIONS)?;
     let mut client = source.nodes()[1].client()?;
@@ -188,11 +184,11 @@ fn five_nodes_under_load_are_restored_into_three_with_every_version_and_no_delet
     let promised = writing(&source, |writers| {
         writers.wait_acknowledged(100)?;
         let promised = writers.acknowledged();
-        done(&source.nodes()[2], &["backup", name])?;
+        done(&source.nodes()[2], &["backup", &folder])?;
         Ok(promised)
     })?;
     ensure!(promised > 0 && parts(&folder)?.len() == 5, "{promised} rows, {:?}", parts(&folder)?);
-    let again = refusal(&source.nodes()[0], &["backup", name])?;
+    let again = refusal(&source.nodes()[0], &["backup", &folder])?;
     ensure!(again.contains("already exists: name a new folder"), "{again}");
     source.finish()?;
 
@@ -200,7 +196,7 @@ fn five_nodes_under_load_are_restored_into_three_with_every_version_and_no_delet
     let node = &target.nodes()[1];
     check_refusals(node, &folder)?;
     interrupt(node, &folder)?;
-    let resumed = run(node, &["restore", name])?;
+    let resumed = run(node, &["restore", &folder])?;
     ensure!(resumed.status.success(), "{}", resumed.stderr);
     ensure!(resumed.stderr.contains("resuming after"), "{}", resumed.stderr);
     for node in target.nodes() {
@@ -217,10 +213,10 @@ fn five_nodes_under_load_are_restored_into_three_with_every_version_and_no_delet
     }
     // Restore a single table next to the original, which has changed since.
     client.run("DELETE FROM app.carts WHERE who = 'alice'")?;
-    done(node, &["restore", name, "--table", "app.carts", "--into", "app.carts_monday"])?;
+    done(node, &["restore", &folder, "--table", "app.carts", "--into", "app.carts_monday"])?;
     let monday = SHOWN[0].replace("app.carts", "app.carts_monday");
     ensure!(shown(node, &[&monday])? == before[..1], "the restored table differs");
-    done(node, &["restore", name, "--table", "app.carts"])?;
+    done(node, &["restore", &folder, "--table", "app.carts"])?;
     let alice = client.rows("SELECT note FROM app.carts WHERE who = 'alice'")?;
     ensure!(alice.count() == 0, "a deleted row is back: {alice:?}");
     target.finish()
@@ -228,12 +224,8 @@ fn five_nodes_under_load_are_restored_into_three_with_every_version_and_no_delet
 
 #[test]
 fn a_backup_is_resumed_where_a_node_has_made_no_copy() -> Result<()> {
-    let home = place::scratch("backup-folders")?;
-    let (folder, late) = (home.path().join("resumed"), home.path().join("late"));
-    let (name, late) = (
-        folder.to_str().context("the path is not UTF-8")?,
-        late.to_str().context("the path is not UTF-8")?,
-    );
+    let (_home, folder) = place::scratch_path("resumed")?;
+    let late = &format!("{folder}-late");
     let cluster = Cluster::builder("resumed-backup").nodes(3).with_test_clock().start()?;
     let one_copy = DEFINITIONS[0].replace(": 3", ": 1");
     cluster.define(&[&one_copy, DEFINITIONS[4]])?;
@@ -241,21 +233,21 @@ fn a_backup_is_resumed_where_a_node_has_made_no_copy() -> Result<()> {
     (0..100)
         .try_for_each(|k| client.run(&format!("INSERT INTO app.log (k, v) VALUES ({k}, '')")))?;
     done(node, &["backup", late, "--this-node"])?;
-    done(node, &["backup", name])?;
+    done(node, &["backup", &folder])?;
     // Simulate one node that finished, one that crashed while copying, and one that never began.
     let made = parts(&folder)?;
     let finished = fs::read(made[0].join("MANIFEST"))?;
     fs::remove_file(made[1].join("MANIFEST"))?;
     fs::rename(&made[1], made[1].with_extension("partial"))?;
     fs::remove_dir_all(&made[2])?;
-    let resumed = run(node, &["backup", name, "--resume"])?;
+    let resumed = run(node, &["backup", &folder, "--resume"])?;
     ensure!(resumed.status.success(), "{}", resumed.stderr);
     ensure!(resumed.stderr.matches("kept its part").count() == 1, "{}", resumed.stderr);
     ensure!(parts(&folder)?.len() == 3, "{:?}", parts(&folder)?);
     ensure!(fs::read(made[0].join("MANIFEST"))? == finished, "a finished part was made again");
-    assert_eq!(count_of(&done(node, &["restore", name, "--dry-run"])?, "app.log")?, 100);
+    assert_eq!(count_of(&done(node, &["restore", &folder, "--dry-run"])?, "app.log")?, 100);
     fs::remove_file(made[0].join("metadata"))?;
-    let damaged = refusal(node, &["backup", name, "--resume"])?;
+    let damaged = refusal(node, &["backup", &folder, "--resume"])?;
     ensure!(damaged.contains("metadata is missing"), "{damaged}");
     cluster.advance_clocks(Duration::from_hours(5 * 24 + 1))?;
     let apart = refusal(node, &["backup", late, "--resume"])?;
@@ -266,9 +258,7 @@ fn a_backup_is_resumed_where_a_node_has_made_no_copy() -> Result<()> {
 /// Rows return to the stores that stamped them, which must not reuse the dots of those rows.
 #[test]
 fn a_table_restored_into_its_own_cluster_keeps_all_writes() -> Result<()> {
-    let home = place::scratch("backup-folders")?;
-    let folder = home.path().join("own");
-    let name = folder.to_str().context("the path is not UTF-8")?;
+    let (_home, folder) = place::scratch_path("own")?;
     let cluster = Cluster::builder("own-backup").nodes(3).set("cluster.partitions=16").start()?;
     cluster.define(&DEFINITIONS[..2])?;
     let node = &cluster.nodes()[0];
@@ -284,15 +274,13 @@ fn a_table_restored_into_its_own_cluster_keeps_all_writes() -> Result<()> {
         Ok(())
     };
     write("carts", 0)?;
-    done(node, &["backup", name])?;
+    done(node, &["backup", &folder])?;
     write("carts", 1)?;
-    done(node, &["restore", name, "--table", "app.carts", "--into", "app.copy"])?;
+    done(node, &["restore", &folder, "--table", "app.carts", "--into", "app.copy"])?;
     write("copy", 2)?;
     let notes = |table: &str, row: usize| -> Result<Vec<String>> {
         let select = format!("SELECT note FROM app.{table} WHERE who = '{row}'");
-        let mut notes = node.client()?.rows(&select)?.texts("note")?;
-        notes.sort();
-        Ok(notes)
+        node.client()?.rows(&select)?.sorted()
     };
     for row in 0..5 {
         ensure!(notes("carts", row)? == ["0/0", "0/1", "0/2", "1/0", "1/1", "1/2"], "{row}");
@@ -301,7 +289,7 @@ fn a_table_restored_into_its_own_cluster_keeps_all_writes() -> Result<()> {
     // The restored rows are merged with the rows written since.
     node.client()?.run("TRUNCATE app.carts")?;
     write("carts", 3)?;
-    done(node, &["restore", name])?;
+    done(node, &["restore", &folder])?;
     for row in 0..5 {
         ensure!(notes("carts", row)? == ["0/0", "0/1", "0/2", "3/0", "3/1", "3/2"], "{row}");
     }
@@ -311,9 +299,7 @@ fn a_table_restored_into_its_own_cluster_keeps_all_writes() -> Result<()> {
 #[test]
 fn tables_are_restored_with_their_types_into_any_keyspace() -> Result<()> {
     const COPIES: &str = "WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}";
-    let home = place::scratch("backup-folders")?;
-    let folder = home.path().join("typed");
-    let name = folder.to_str().context("the path is not UTF-8")?;
+    let (_home, folder) = place::scratch_path("typed")?;
     let cluster = Cluster::builder("typed-backup").nodes(1).seeds(0).start()?;
     cluster.define(&[
         &format!("CREATE KEYSPACE app {COPIES}"),
@@ -327,7 +313,7 @@ fn tables_are_restored_with_their_types_into_any_keyspace() -> Result<()> {
         "INSERT INTO app.t (k, homes) VALUES (1, [{street: 'Elm', at: {x: 2}}])",
     ])?;
     let (node, mut client) = (&cluster.nodes()[0], cluster.nodes()[0].client()?);
-    done(node, &["backup", name])?;
+    done(node, &["backup", &folder])?;
     client.run("ALTER TYPE app.point ADD y int")?;
     for (words, table, types, point) in [
         (["--keyspace", "app", "--into", "new"], "new.t", "address point unused", "{x: 2}"),
@@ -340,8 +326,9 @@ fn tables_are_restored_with_their_types_into_any_keyspace() -> Result<()> {
         ),
     ] {
         // On the second restore, the table already exists.
-        (0..2)
-            .try_for_each(|_| done(node, &[&["restore", name], &words[..]].concat()).map(drop))?;
+        (0..2).try_for_each(|_| {
+            done(node, &[&["restore", &folder], &words[..]].concat()).map(drop)
+        })?;
         let (keyspace, _) = table.split_once('.').context("a keyspace")?;
         let select =
             format!("SELECT type_name FROM system_schema.types WHERE keyspace_name = '{keyspace}'");
@@ -354,18 +341,18 @@ fn tables_are_restored_with_their_types_into_any_keyspace() -> Result<()> {
             [format!("[{{street: 'Elm', at: {point}, zip: null}}]")]
         );
     }
-    let refused = refusal(node, &["restore", name, "--keyspace", "app", "--into", "other"])?;
+    let refused = refusal(node, &["restore", &folder, "--keyspace", "app", "--into", "other"])?;
     ensure!(refused.contains("type other.address has other fields"), "{refused}");
     let made = "SELECT type_name FROM system_schema.types WHERE keyspace_name = 'other'";
     assert_eq!(client.rows(made)?.shown()?, ["address"], "nothing was made");
     client.run("DROP TYPE other.address")?;
     client.run("CREATE TYPE other.point (y int, x int)")?;
-    let refused = refusal(node, &["restore", name, "--keyspace", "app", "--into", "other"])?;
+    let refused = refusal(node, &["restore", &folder, "--keyspace", "app", "--into", "other"])?;
     ensure!(
         refused.contains("type other.point has other fields"),
         "x would be read as y: {refused}"
     );
-    let refused = refusal(node, &["restore", name, "--dry-run", "--table", "app.nope"])?;
+    let refused = refusal(node, &["restore", &folder, "--dry-run", "--table", "app.nope"])?;
     ensure!(refused.contains("no such table"), "{refused}");
     cluster.finish()
 }
@@ -382,9 +369,7 @@ fn fill_disk(path: &Path) -> Result<()> {
 
 #[test]
 fn a_backup_on_a_full_disk_names_the_location_and_does_not_look_complete() -> Result<()> {
-    let home = place::scratch("backup-folders")?;
-    let folder = home.path().join("full");
-    let name = folder.to_str().context("the path is not UTF-8")?;
+    let (_home, folder) = place::scratch_path("full")?;
     let builder = Cluster::builder("backup-full").nodes(3).set("cluster.nodes_min=3");
     let builder = builder.set("store.reserve_bytes=8MiB").set("store.memtable_bytes=4MiB");
     let mut cluster = builder.listed(&["rocksdb", "the disk is full"]).build()?;
@@ -403,10 +388,10 @@ fn a_backup_on_a_full_disk_names_the_location_and_does_not_look_complete() -> Re
     let ballast = data.join("ballast");
     fill_disk(&ballast)?;
     let (first, full) = (&cluster.nodes()[0], &cluster.nodes()[2]);
-    let refused = refusal(first, &["backup", name])?;
+    let refused = refusal(first, &["backup", &folder])?;
     let is_named = refused.contains(&full.address().to_string());
     ensure!(is_named && parts(&folder)?.len() == 2, "{refused}: {:?}", parts(&folder)?);
-    let missing = refusal(first, &["restore", name, "--dry-run"])?;
+    let missing = refusal(first, &["restore", &folder, "--dry-run"])?;
     ensure!(missing.starts_with("missing backup part of 127."), "{missing}");
     // A backup consists of hard links on the node's own disk, which has no space left.
     let own = data.join("own");
@@ -472,9 +457,7 @@ fn a_backup_during_joins_has_every_row_or_does_not_look_complete() -> Result<()>
 #[test]
 fn a_restore_brings_back_purged_rows_and_keeps_newer_data() -> Result<()> {
     const TABLES: [&str; 2] = ["keeps", "latest"];
-    let home = place::scratch("backup-folders")?;
-    let folder = home.path().join("older");
-    let name = folder.to_str().context("the path is not UTF-8")?;
+    let (_home, folder) = place::scratch_path("older")?;
     let builder = Cluster::builder("restore-purged").nodes(3).set("gc.age=10s").with_test_clock();
     let cluster = builder.set("repair.interval=1s").start()?;
     cluster.define(&[
@@ -497,13 +480,13 @@ fn a_restore_brings_back_purged_rows_and_keeps_newer_data() -> Result<()> {
         "INSERT INTO TABLE (k, v) VALUES (2, 'old')",
         "INSERT INTO TABLE (k, v) VALUES (3, 'old')",
     ])?;
-    done(node, &["backup", name])?;
+    done(node, &["backup", &folder])?;
     cluster.advance_clocks(Duration::from_secs(6))?;
     // Tombstones of this table epoch may be purged by now, so a restore could silently revive rows.
-    let lives_on = refusal(node, &["restore", name])?;
+    let lives_on = refusal(node, &["restore", &folder])?;
     ensure!(lives_on.contains("TRUNCATE it first"), "{lives_on}");
     each(&["TRUNCATE TABLE"])?;
-    done(node, &["restore", name])?;
+    done(node, &["restore", &folder])?;
     each(&[
         "DELETE FROM TABLE WHERE k = 1",
         "DELETE FROM TABLE WHERE k = 2",
@@ -520,12 +503,11 @@ fn a_restore_brings_back_purged_rows_and_keeps_newer_data() -> Result<()> {
         Ok(())
     })?;
     each(&["INSERT INTO TABLE (k, v) VALUES (3, 'new')"])?;
-    done(node, &["restore", name])?;
+    done(node, &["restore", &folder])?;
     for (table, third) in TABLES.into_iter().zip([&["new", "old"][..], &["new"]]) {
         for (key, expected) in [(1, &["old"][..]), (2, &["new"]), (3, third)] {
             let select = format!("SELECT v FROM app.{table} WHERE k = {key}");
-            let mut found = node.client()?.rows(&select)?.texts("v")?;
-            found.sort();
+            let found = node.client()?.rows(&select)?.sorted()?;
             ensure!(found == expected, "row {key} of {table} is {found:?}");
         }
     }

@@ -6,19 +6,14 @@ mod totals;
 mod views;
 
 use std::net::IpAddr;
-use std::process::Output;
 
 use anyhow::{Result, ensure};
 use harness::browser::Browser;
+use harness::commands::run_on;
 use harness::{Cluster, admin, place};
 use serde_json::json;
 
 const TABLES: &[&str] = &["CREATE TABLE app.t (k text PRIMARY KEY, v int)"];
-
-fn starling(node: IpAddr, command: &[&str]) -> Result<Output> {
-    let mut program = std::process::Command::new(place::binary()?);
-    Ok(program.args(command).args(["--host", &node.to_string()]).output()?)
-}
 
 fn console_url(node: IpAddr) -> String {
     format!("http://{node}:{}/", place::ADMIN_PORT)
@@ -92,9 +87,9 @@ fn every_view_is_the_same_for_clients_and_operators() -> Result<()> {
         let rows = client.rows(&format!("SELECT * FROM system_views.{name}"))?;
         let shown = view["rows"].as_array().map_or(0, Vec::len);
         ensure!(rows.count() == shown, "{name}: {shown} rows, and {} for clients", rows.count());
-        ensure!(starling(node, &["view", name])?.status.success(), "starling view {name}");
+        ensure!(run_on(node, &["view", name])?.status.success(), "starling view {name}");
     }
-    ensure!(starling(node, &["view", "../status"])?.status.code() == Some(1));
+    ensure!(run_on(node, &["view", "../status"])?.status.code() == Some(1));
     cluster.finish()
 }
 

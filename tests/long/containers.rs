@@ -290,9 +290,8 @@ fn the_image_can_build_its_dependencies_from_the_manifests_alone() -> Result<()>
                  docker/without-sources cargo metadata --offline --no-deps --format-version 1";
     let mut command = Command::new("sh");
     command.args(["-c", steps]).arg(copy.path()).current_dir(place::repository());
-    let outcome = wait::run(&mut command, Duration::from_mins(2))?;
-    ensure!(outcome.status.success(), "{}", outcome.stderr);
-    let metadata: Value = serde_json::from_str(&outcome.stdout)?;
+    let output = wait::output(&mut command, Duration::from_mins(2))?;
+    let metadata: Value = serde_json::from_str(&output)?;
     let packages = metadata["packages"].as_array().context("packages")?;
     ensure!(packages.iter().any(|package| package["name"] == "starling"), "no program");
     Ok(())

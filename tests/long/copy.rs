@@ -108,9 +108,7 @@ impl Place {
 
     /// Returns the sorted rows of a query as text.
     fn rows(&self, select: &str) -> Result<Vec<String>> {
-        let mut rows = self.cluster.nodes()[0].client()?.rows(select)?.shown()?;
-        rows.sort_unstable();
-        Ok(rows)
+        self.cluster.nodes()[0].client()?.rows(select)?.sorted()
     }
 
     /// Waits until all nodes report the same digests.

@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use std::sync::atomic::AtomicI64;
 use std::sync::atomic::Ordering::Relaxed;
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Result, bail, ensure};
 use harness::cluster::{READY_LIMIT, settle};
 use harness::cql::code::{BOOTSTRAPPING, INVALID, OVERLOADED, UNAVAILABLE, WRITE_TIMEOUT};
 use harness::{Cluster, Consistency, Reply, TestRng, Writer, Writers, place, wait};
@@ -49,9 +49,7 @@ enum Outcome {
 fn increments_count_once_through_kills_a_join_and_a_restore() -> Result<()> {
     let kills = wait::count_of("COUNTER_KILLS", 4)?;
     let mut random = TestRng::asked_for("COUNTER_SEED", "the kills")?;
-    let home = place::scratch("backup-folders")?;
-    let folder = home.path().join("hits");
-    let folder = folder.to_str().context("the path is not UTF-8")?;
+    let (_home, folder) = place::scratch_path("hits")?;
     let builder = Cluster::builder("counter-kills").shipped_timeouts().nodes(4).with_lanes();
     let builder = builder.set("cluster.partitions=16");
     let mut cluster = builder.set("moves.settle=200ms").start_first(3)?;
@@ -60,10 +58,10 @@ fn increments_count_once_through_kills_a_join_and_a_restore() -> Result<()> {
 
     load.run_with_kills(&mut cluster, kills / 2, &mut random)?;
     load.run_while(cluster.addresses(), || {
-        cluster.command(0, &["backup", folder])?;
+        cluster.command(0, &["backup", &folder])?;
         cluster.node(3).start()?;
         cluster.wait_settled(4)?;
-        cluster.command(1, &["restore", folder])?;
+        cluster.command(1, &["restore", &folder])?;
         load.wait_progress()
     })?;
     let actors = load.check(&cluster)?;

@@ -3,16 +3,17 @@
 use std::fs::{self, File, OpenOptions};
 use std::io::Write as _;
 use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::thread;
 
 use harness::{PowerDisk, Tear, TestRng, place};
 
-/// Returns a temporary directory and a disk mounted in it.
-fn disk() -> (tempfile::TempDir, PowerDisk) {
+/// Returns a temporary directory, a disk mounted in it, and the mount point.
+fn disk() -> (tempfile::TempDir, PowerDisk, PathBuf) {
     let directory = place::scratch("power").unwrap();
-    let disk = PowerDisk::mount(&directory.path().join("disk"), TestRng::of(1)).unwrap();
-    (directory, disk)
+    let place = directory.path().join("disk");
+    let disk = PowerDisk::mount(&place, TestRng::of(1)).unwrap();
+    (directory, disk, place)
 }
 
 fn cut(disk: &mut PowerDisk) {
@@ -26,8 +27,7 @@ fn sync_names(directory: &Path) {
 
 #[test]
 fn bytes_that_were_not_synced_vanish_even_if_their_file_was_closed() {
-    let (directory, mut disk) = disk();
-    let place = directory.path().join("disk");
+    let (_directory, mut disk, place) = disk();
     let mut file = File::create(place.join("log")).unwrap();
     sync_names(&place);
     file.write_all(b"synced ").unwrap();
@@ -41,8 +41,7 @@ fn bytes_that_were_not_synced_vanish_even_if_their_file_was_closed() {
 
 #[test]
 fn a_write_through_a_synchronous_descriptor_is_synced() {
-    let (directory, mut disk) = disk();
-    let place = directory.path().join("disk");
+    let (_directory, mut disk, place) = disk();
     let dsync = rustix::fs::OFlags::DSYNC.bits().cast_signed();
     let mut options = OpenOptions::new();
     let file = options.write(true).create(true).custom_flags(dsync).open(place.join("f")).unwrap();
@@ -55,8 +54,7 @@ fn a_write_through_a_synchronous_descriptor_is_synced() {
 
 #[test]
 fn a_directory_of_files_is_made_listed_renamed_and_removed() {
-    let (directory, mut disk) = disk();
-    let place = directory.path().join("disk");
+    let (_directory, mut disk, place) = disk();
     let rows = place.join("rows");
     fs::create_dir(&rows).unwrap();
     for n in 0..300 {
@@ -74,8 +72,7 @@ fn a_directory_of_files_is_made_listed_renamed_and_removed() {
 
 #[test]
 fn a_writer_blocks_during_a_power_cut_until_it_is_killed() {
-    let (directory, mut disk) = disk();
-    let place = directory.path().join("disk");
+    let (_directory, mut disk, place) = disk();
     let file = File::create(place.join("f")).unwrap();
     sync_names(&place);
     let writer = thread::scope(|scope| {
@@ -103,8 +100,7 @@ fn a_writer_blocks_during_a_power_cut_until_it_is_killed() {
 
 #[test]
 fn injected_sync_failures_last_until_the_power_returns() {
-    let (directory, mut disk) = disk();
-    let place = directory.path().join("disk");
+    let (_directory, mut disk, place) = disk();
     disk.fail_syncs_after(2);
     let file = File::create(place.join("f")).unwrap();
     sync_names(&place);
@@ -124,8 +120,7 @@ fn injected_sync_failures_last_until_the_power_returns() {
 #[test]
 #[expect(clippy::disallowed_methods, reason = "a thread that panics")]
 fn nothing_stays_mounted() {
-    let (directory, disk) = disk();
-    let place = directory.path().join("disk");
+    let (_directory, disk, place) = disk();
     let is_mounted = || {
         let mounts = fs::read_to_string("/proc/self/mounts").unwrap();
         mounts.contains(place.to_str().unwrap())

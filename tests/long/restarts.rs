@@ -6,7 +6,6 @@ use std::collections::BTreeSet;
 
 use anyhow::{Context as _, Result, ensure};
 use harness::cluster::settle;
-use harness::cql::blob_literal;
 use harness::{Client, Cluster, wait};
 
 pub(crate) const TABLES: &[&str] = &[
@@ -15,6 +14,7 @@ pub(crate) const TABLES: &[&str] = &[
     "CREATE TABLE app.hits (k int PRIMARY KEY, n counter)",
 ];
 
+const SIBLINGS_ROW: &str = "app.siblings WHERE k = 0";
 const NAMES: [&str; 3] = ["siblings", "cells", "hits"];
 
 #[test]
@@ -36,7 +36,7 @@ fn a_context_from_the_lost_time_of_a_lone_node_covers_no_later_write() -> Result
     cluster.node(0).back_up()?;
     let mut client = start(&mut cluster, 0)?;
     write_rows(&mut client, 2)?;
-    let lost = context(&mut client)?;
+    let lost = client.context_of(SIBLINGS_ROW)?;
     cluster.node(0).stop()?;
     cluster.node(0).go_back()?;
     let mut client = start(&mut cluster, 0)?;
@@ -63,7 +63,7 @@ fn restart_and_write(nodes: usize) -> Result<()> {
         }
     }
     let mut client = cluster.node(0).client()?;
-    let bytes = context(&mut client)?.len() / 2 - 1;
+    let bytes = client.context_of(SIBLINGS_ROW)?.len() / 2 - 1;
     eprintln!("{restarts} restarts of {nodes} nodes: {actors} actors, a context of {bytes} bytes");
     for table in NAMES {
         client.run(&format!("DELETE FROM app.{table} WHERE k = 0"))?;
@@ -74,7 +74,7 @@ fn restart_and_write(nodes: usize) -> Result<()> {
 
 /// Makes the `count`-th write of each table's row, and checks that the row shows only that number.
 pub(crate) fn write_rows(client: &mut Client, count: usize) -> Result<()> {
-    let seen = context(client)?;
+    let seen = client.context_of(SIBLINGS_ROW)?;
     client.run(&format!("UPDATE app.siblings USING CONTEXT {seen} SET n = {count} WHERE k = 0"))?;
     client.run(&format!("UPDATE app.cells SET n = {count} WHERE k = 0"))?;
     client.run("UPDATE app.hits SET n = n + 1 WHERE k = 0")?;
@@ -88,11 +88,6 @@ pub(crate) fn write_rows(client: &mut Client, count: usize) -> Result<()> {
 fn start(cluster: &mut Cluster, node: usize) -> Result<Client> {
     cluster.rejoin(node)?;
     settle("a client", || cluster.nodes()[node].client())
-}
-
-fn context(client: &mut Client) -> Result<String> {
-    let rows = client.rows("SELECT context() AS seen FROM app.siblings WHERE k = 0")?;
-    Ok(blob_literal(rows.bytes(0, "seen")?))
 }
 
 /// Counts the actors that a user can tell apart.

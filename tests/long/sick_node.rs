@@ -14,7 +14,7 @@ use harness::checkers::WriteOutcome;
 use harness::checkers::refusals::fate;
 use harness::checkers::table::{FoundRows, RowChange, RowKey, TableHistory};
 use harness::cluster::READY_LIMIT;
-use harness::cql::{Ask, blob_literal, frame_bytes, query_body};
+use harness::cql::Ask;
 use harness::sickness::Sickness;
 use harness::{Client, Cluster, Consistency, Node, TestRng, Writer, Writers, wait};
 use parking_lot::Mutex;
@@ -156,12 +156,10 @@ impl Load {
 
     /// Sends writes that are not in the histories, because the node must never execute them.
     fn send_to_paused(&self, client: &mut Client) -> Result<()> {
-        const QUERY: u8 = 7;
         for (stream, mode) in (1..).zip(MODES) {
             let update =
                 format!("UPDATE app.{mode} SET v = -1 WHERE p = {PARTITIONS} AND c = {}", self.row);
-            let body = query_body(&update, &Ask::at(Consistency::Quorum));
-            client.send(&frame_bytes(4, stream, QUERY, &body))?;
+            client.send_query(stream, &update, &Ask::at(Consistency::Quorum))?;
         }
         Ok(())
     }
@@ -205,9 +203,8 @@ impl Load {
         let value = self.tick();
         let mut using = String::new();
         if mode == "siblings" && !deletes {
-            let select = format!("SELECT context() AS seen FROM app.{mode} {row}");
-            let rows = client.rows_at(&select, Consistency::Quorum)?;
-            using = format!("USING CONTEXT {}", blob_literal(rows.bytes(0, "seen")?));
+            let context = client.context_of(&format!("app.{mode} {row}"))?;
+            using = format!("USING CONTEXT {context}");
         }
         let (change, statement) = if deletes {
             (RowChange::Delete, format!("DELETE FROM app.{mode} {row}"))

@@ -10,7 +10,7 @@ mod outage;
 use std::thread::sleep;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 use harness::commands::command_on;
 use harness::trend::{Tolerance, ensure_flat};
 use harness::{Cluster, Consistency, Node, admin, place, wait};
@@ -222,16 +222,14 @@ fn builds_an_index(cluster: &Cluster, rows: u32) -> Result<()> {
 }
 
 fn restores(cluster: &Cluster, rows: u32) -> Result<()> {
-    let home = place::scratch("size")?;
-    let folder = home.path().join("backup");
-    let folder = folder.to_str().context("the path is not UTF-8")?;
+    let (_home, folder) = place::scratch_path("backup")?;
     let run = |words: &[&str]| {
         wait::output(&mut command_on(cluster.addresses()[0], words)?, ALL_ROWS_WITHIN)
     };
-    run(&["backup", folder])?;
+    run(&["backup", &folder])?;
     rests(cluster)?;
     let (before, begun) = (cpu(cluster)?, wait::now());
-    run(&["restore", folder, "--table", "app.t", "--into", "app.copy"])?;
+    run(&["restore", &folder, "--table", "app.t", "--into", "app.copy"])?;
     let (took, cost) = (begun.elapsed(), cpu(cluster)? - before);
     catches_up(cluster, "the restore")?;
     rests(cluster)?;

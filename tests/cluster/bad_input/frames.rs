@@ -37,6 +37,13 @@ fn connect(cluster: &Cluster) -> Result<Client> {
     cluster.nodes()[0].client()
 }
 
+fn expect_protocol_error(client: &mut Client, opcode: u8, body: &[u8]) -> Result<()> {
+    let reply = client.exchange(opcode, body)?;
+    let is_refused = matches!(&reply, Reply::Refused(refusal) if refusal.code == PROTOCOL_ERROR);
+    ensure!(is_refused, "opcode {opcode:#x} with {body:?}: {reply:?}");
+    Ok(())
+}
+
 /// Returns pseudo-random bytes that are the same in every run.
 fn noise(seed: u64, length: usize) -> Vec<u8> {
     TestRng::of(seed).bytes(length)
@@ -97,14 +104,7 @@ fn a_truncated_body_is_a_protocol_error_and_the_connection_stays_open() -> Resul
     let (cluster, mut client) = one_node("bodies-cut")?;
     for (opcode, body) in requests() {
         for length in 0..body.len() {
-            let reply = client.exchange(opcode, &body[..length])?;
-            let Reply::Refused(refusal) = reply else {
-                anyhow::bail!("opcode {opcode:#x} cut to {length} bytes: {reply:?}")
-            };
-            ensure!(
-                refusal.code == PROTOCOL_ERROR,
-                "opcode {opcode:#x}, {length} bytes: {refusal:?}"
-            );
+            expect_protocol_error(&mut client, opcode, &body[..length])?;
         }
     }
     client.rows("SELECT body FROM app.notes WHERE note_id = 1")?;
@@ -126,9 +126,7 @@ fn false_lengths_and_counts_are_protocol_errors() -> Result<()> {
         (opcode::STARTUP, b"\xff\xff\0\x01x\0\x01y"),
     ];
     for (opcode, body) in lies {
-        let reply = client.exchange(opcode, body)?;
-        let Reply::Refused(refusal) = reply else { anyhow::bail!("{body:?}: {reply:?}") };
-        ensure!(refusal.code == PROTOCOL_ERROR, "{body:?}: {refusal:?}");
+        expect_protocol_error(&mut client, opcode, body)?;
     }
     assert_alive(&cluster)?;
     cluster.finish()
@@ -198,9 +196,7 @@ fn a_statement_before_startup_is_a_protocol_error() -> Result<()> {
     let (cluster, _) = one_node("early")?;
     for (opcode, body) in requests() {
         let mut client = Client::dial(cluster.nodes()[0].address())?;
-        let reply = client.exchange(opcode, &body)?;
-        let Reply::Refused(refusal) = reply else { anyhow::bail!("{opcode:#x}: {reply:?}") };
-        ensure!(refusal.code == PROTOCOL_ERROR, "{opcode:#x}: {refusal:?}");
+        expect_protocol_error(&mut client, opcode, &body)?;
     }
     cluster.finish()
 }

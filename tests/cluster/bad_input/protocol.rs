@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use harness::cql::code::{INVALID, PROTOCOL_ERROR, UNPREPARED};
-use harness::cql::{Ask, opcode, put_long_string, put_string, query_body};
+use harness::cql::{Ask, opcode, put_long_string, put_string};
 use harness::{Client, Cluster, Consistency, Refusal, Reply};
 
 use super::{assert_alive, one_node, one_node_of};
@@ -179,10 +179,8 @@ fn page_state(cluster: Cluster) -> Result<(Cluster, Client, Vec<u8>)> {
 
 fn refused(client: &mut Client, statement: &str, state: &[u8]) -> Result<Refusal> {
     let ask = Ask { paging_state: Some(state), ..Ask::paged(Consistency::One, 2) };
-    match client.exchange(opcode::QUERY, &query_body(statement, &ask))? {
-        Reply::Refused(refusal) => Ok(refusal),
-        reply => bail!("{statement} with {} bytes of state: {reply:?}", state.len()),
-    }
+    let reply = client.ask(statement, &ask)?;
+    reply.refusal().with_context(|| format!("{statement} with {} bytes of state", state.len()))
 }
 
 #[test]

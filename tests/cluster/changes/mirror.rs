@@ -37,8 +37,7 @@ fn the_python_mirror_equals_the_table_after_writes_a_kill_and_a_truncate() -> Re
         anyhow::Ok(Process(command(&program).stdout(output).spawn()?))
     };
     let compare = |client: &mut Client, copies: usize| {
-        let mut table = client.rows("SELECT item, depot, units FROM shop.stock")?.shown()?;
-        table.sort();
+        let table = client.rows("SELECT item, depot, units FROM shop.stock")?.sorted()?;
         settle("the mirror to equal the table", || {
             let printed = wait::run(&mut command(PRINT_MIRROR), LIMIT)?;
             let mut mirror: Vec<_> = printed.stdout.lines().collect();

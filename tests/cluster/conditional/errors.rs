@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use driver::{ExecuteError, Request, ServerErrorKind};
 use harness::cluster::{settle, wait_for_request};
-use harness::cql::{Ask, frame_bytes, opcode, query_body};
+use harness::cql::{Ask, opcode};
 use harness::python::{self, Python};
 use harness::{Client, Cluster, Consistency};
 use serde_json::json;
@@ -97,8 +97,7 @@ fn a_paused_coordinator_applies_a_statement_late_unless_it_was_abandoned() -> Re
     cluster.node(0).pause()?;
     for k in [1, 2] {
         let late = format!("UPDATE lww.t SET v = -1 WHERE k = {k} IF v = 0");
-        let body = query_body(&late, &Ask::at(Consistency::Quorum));
-        paused.send(&frame_bytes(4, k, opcode::QUERY, &body))?;
+        paused.send_query(k, &late, &Ask::at(Consistency::Quorum))?;
     }
     let read = |client: &mut Client, k: u8| {
         let select = format!("SELECT v FROM lww.t WHERE k = {k}");

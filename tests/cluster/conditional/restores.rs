@@ -109,7 +109,5 @@ fn expect_both(cluster: &Cluster, table: &str) -> Result<()> {
 /// Returns the versions of a row, sorted.
 fn read(cluster: &Cluster, mode: &str, table: &str, k: u8) -> Result<Vec<String>> {
     let select = format!("SELECT a, b FROM {mode}.{table} WHERE k = {k}");
-    let mut rows = cluster.nodes()[0].client()?.rows(&select)?.shown()?;
-    rows.sort();
-    Ok(rows)
+    cluster.nodes()[0].client()?.rows(&select)?.sorted()
 }

@@ -7,7 +7,7 @@ use anyhow::{Result, ensure};
 use harness::cluster::settle;
 use harness::cql::code::BOOTSTRAPPING;
 use harness::cql::{frame_bytes, opcode, startup_body};
-use harness::{Client, Cluster, Node, Reply, log, wait};
+use harness::{Client, Cluster, Node, log, wait};
 
 use super::assert_one_ring;
 
@@ -65,10 +65,7 @@ fn assert_bootstrapping(cluster: &Cluster) -> Result<()> {
     let start = wait::now();
     while start.elapsed() < Duration::from_secs(3) {
         for mut client in cluster.running().map(dial).collect::<Result<Vec<_>>>()? {
-            match client.startup()? {
-                Reply::Refused(refusal) => assert_eq!(refusal.code, BOOTSTRAPPING),
-                reply => anyhow::bail!("a node let a client in: {reply:?}"),
-            }
+            assert_eq!(client.startup()?.refusal()?.code, BOOTSTRAPPING);
         }
         thread::sleep(Duration::from_millis(100));
     }

@@ -59,8 +59,7 @@ fn rewritten_rows_cost_one_hint_each_and_need_no_repair_after_the_handoff() -> R
         for key in (0..ROWS).skip(number).step_by(CLIENTS) {
             let latest = values(client, "latest", key, Consistency::One)?;
             ensure!(latest == [last.as_str()], "latest {key}: {latest:?}");
-            let mut flock = values(client, "flock", key, Consistency::One)?;
-            flock.sort();
+            let flock = values(client, "flock", key, Consistency::One)?;
             ensure!(flock == ["0", "1"], "flock {key}: {flock:?}");
         }
         Ok(())

@@ -32,8 +32,7 @@ fn of_node(client: &mut Client, node: IpAddr, columns: &str, table: &str) -> Res
 }
 
 fn shell(cluster: &Cluster, node: usize, command: &str) -> Result<String> {
-    let host = cluster.addresses()[node].to_string();
-    harness::commands::succeed(&["shell", &host, "-e", command])
+    cluster.command(node, &["shell", "-e", command])
 }
 
 #[test]

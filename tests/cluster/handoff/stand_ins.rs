@@ -98,8 +98,7 @@ fn with_two_of_three_replicas_down_a_sloppy_quorum_writes_reads_warns_and_hands_
     cluster.wait_alive()?;
     for owner in &owners[1..] {
         let mut client = cluster.node(*owner).client()?;
-        let mut read = values(&mut client, "flock", 1, Consistency::Two)?;
-        read.sort();
+        let read = values(&mut client, "flock", 1, Consistency::Two)?;
         ensure!(read == ["one", "sloppy"], "{read:?}");
         ensure!(stood_in(&client) == [""; 0], "{:?}", stood_in(&client));
     }
@@ -119,8 +118,7 @@ fn with_all_replicas_down_stand_ins_take_the_row_and_any_works_on_every_table() 
     expect_stand_ins(&client, "0 replicas", 1)?;
     insert(&mut client, "flock", 1, "two", Consistency::Quorum)?;
     expect_stand_ins(&client, "0 replicas", 2)?;
-    let mut read = values(&mut client, "flock", 1, Consistency::Quorum)?;
-    read.sort();
+    let read = values(&mut client, "flock", 1, Consistency::Quorum)?;
     ensure!(read == ["one", "two"], "{read:?}");
     let strict = client.refusal_at("SELECT v FROM app.latest WHERE k = 1", Consistency::One)?;
     ensure!(strict.code == UNAVAILABLE, "{strict:?}");
@@ -132,8 +130,7 @@ fn with_all_replicas_down_stand_ins_take_the_row_and_any_works_on_every_table() 
         Ok((pending(&cluster)?, held(&cluster)?))
     })?;
     let mut client = cluster.node(owners[0]).client()?;
-    let mut read = values(&mut client, "flock", 1, Consistency::All)?;
-    read.sort();
+    let read = values(&mut client, "flock", 1, Consistency::All)?;
     ensure!(read == ["one", "two"], "{read:?}");
     ensure!(values(&mut client, "latest", 1, Consistency::All)? == ["any"]);
     cluster.finish()

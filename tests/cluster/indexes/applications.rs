@@ -1,11 +1,10 @@
 //! Indexes as applications use them: tracing servers, an object mapper, and the shell.
 
-use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use harness::Cluster;
 use harness::python::{self, Python};
-use harness::{Cluster, place, wait};
 use serde_json::json;
 
 use super::{UNREPLICATED, searches, wait_built};
@@ -46,9 +45,7 @@ fn the_searches_of_tracing_servers_use_their_indexes() -> Result<()> {
         assert_eq!(found.shown()?, [id], "{relations}");
         ensure!(searches(&cluster)? > before, "{relations} has used no index");
     }
-    let (host, mut shell) = (cluster.addresses()[0].to_string(), Command::new(place::binary()?));
-    shell.args(["shell", &host, "--format", "csv", "-e", "SHOW INDEXES"]);
-    let shown = wait::run(&mut shell, Duration::from_mins(1))?.stdout;
+    let shown = cluster.command(0, &["shell", "--format", "csv", "-e", "SHOW INDEXES"])?;
     ensure!(shown.contains("app,spans_tags_idx,false,1"), "{shown}");
     cluster.finish()
 }

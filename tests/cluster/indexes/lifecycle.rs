@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 use harness::cluster::{settle, settle_true};
 use harness::{Client, Cluster, Consistency, admin, damage, log, place, wait};
 
@@ -52,14 +52,12 @@ fn an_index_stays_complete_and_sheds_its_stale_entries() -> Result<()> {
         Ok(())
     })?;
 
-    let home = place::scratch("index-backup")?;
-    let folder = home.path().join("backup");
-    let folder = folder.to_str().context("the path is not UTF-8")?;
-    cluster.command(0, &["backup", folder])?;
+    let (_home, folder) = place::scratch_path("backup")?;
+    cluster.command(0, &["backup", &folder])?;
     client.run("TRUNCATE app.t")?;
     assert_eq!(matches(&mut client, SIDE + 7)?, 0);
     client.run("DROP TABLE app.t")?;
-    cluster.command(0, &["restore", folder])?;
+    cluster.command(0, &["restore", &folder])?;
     wait_built(&cluster, 1)?;
     // A restore waits only for a quorum. The index must be complete as soon as the rows are.
     cluster.wait_equal()?;

@@ -102,9 +102,7 @@ fn a_timestamp_from_the_far_future_is_refused_and_one_of_the_past_is_kept() -> R
     let [mut client, ..] = cluster.clients::<3>()?;
     let minutes = |count: u64| i64::try_from(Duration::from_mins(count).as_micros());
     let far = wait::wall_us() + minutes(11)?;
-    let Reply::Refused(refusal) = insert_at(&mut client, 1, far)? else {
-        anyhow::bail!("a far-future timestamp was accepted")
-    };
+    let refusal = insert_at(&mut client, 1, far)?.refusal()?;
     ensure!(refusal.code == INVALID && refusal.message.contains("future_max"), "{refusal:?}");
     let stated = format!("INSERT INTO app.t (k) VALUES (1) USING TIMESTAMP {far}");
     assert_eq!(client.refusal(&stated)?.code, INVALID);

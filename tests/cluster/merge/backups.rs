@@ -1,7 +1,6 @@
 //! A restore merges the rows of the backup into the table, so it never counts an increment twice.
 
-use anyhow::{Context as _, Result};
-use harness::cql::blob_literal;
+use anyhow::Result;
 use harness::{Client, Cluster, Consistency, place};
 
 use super::{expect, start};
@@ -35,8 +34,7 @@ fn expect_users(client: &mut Client, table: &str, wanted: &[&str]) -> Result<()>
 fn fill(clients: &mut [Client; 3]) -> Result<()> {
     let [first, second, _] = clients;
     first.run("INSERT INTO app.users (k, tags, l) VALUES (1, {'a', 'b'}, [1, 2])")?;
-    let context = first.rows("SELECT context() FROM app.users WHERE k = 1")?;
-    let context = blob_literal(context.bytes(0, "context()")?);
+    let context = first.context_of("app.users WHERE k = 1")?;
     for (client, email) in [(&mut *first, "hidden"), (second, "shown")] {
         client.run(&format!(
             "UPDATE app.users USING CONTEXT {context} SET email = '{email}' WHERE k = 1"
@@ -53,27 +51,25 @@ fn fill(clients: &mut [Client; 3]) -> Result<()> {
 fn a_restore_keeps_hidden_values_and_counts_no_increment_twice() -> Result<()> {
     const USERS: &[&str] = &["shown | [hidden] | {a, b} | [1, 2]"];
     const HITS: &[&str] = &["1 | 33 | 66", "2 | 30 | 66"];
-    let home = place::scratch("backup-folders")?;
-    let folder = home.path().join("merge");
-    let folder = folder.to_str().context("the path is not UTF-8")?;
+    let (_home, folder) = place::scratch_path("merge")?;
     let builder = Cluster::builder("merge-backup").set("cluster.partitions=16");
     let (cluster, mut clients) = start(builder, TABLES)?;
     let mut reader = cluster.nodes()[1].client()?;
     fill(&mut clients)?;
-    cluster.command(0, &["backup", folder])?;
+    cluster.command(0, &["backup", &folder])?;
 
     // Into the live tables, which have changed since the backup.
     reader.run("UPDATE app.users SET email = 'new', tags = tags - {'a'} WHERE k = 1")?;
     increment(&mut clients, "app.hits", 100)?;
     reader.run("DELETE FROM app.hits WHERE k = 1 AND c = 2")?;
     for _ in 0..2 {
-        cluster.command(1, &["restore", folder])?;
+        cluster.command(1, &["restore", &folder])?;
         expect_users(&mut reader, "app.users", &["new | [] | {b} | [1, 2]"])?;
         expect_hits(&mut reader, "app.hits", &["1 | 333 | 666"])?;
     }
 
     // Into a new keyspace, before and after new increments.
-    let restore_copy = ["restore", folder, "--keyspace", "app", "--into", "copy"];
+    let restore_copy = ["restore", &folder, "--keyspace", "app", "--into", "copy"];
     cluster.command(2, &restore_copy)?;
     cluster.wait_schema()?;
     expect_users(&mut reader, "copy.users", USERS)?;
@@ -85,7 +81,7 @@ fn a_restore_keeps_hidden_values_and_counts_no_increment_twice() -> Result<()> {
     // Into a truncated table, whose new increments are added to the restored ones.
     cluster.define(&["TRUNCATE app.hits"])?;
     increment(&mut clients, "app.hits", 1_000)?;
-    cluster.command(0, &["restore", folder, "--table", "app.hits"])?;
+    cluster.command(0, &["restore", &folder, "--table", "app.hits"])?;
     expect_hits(&mut reader, "app.hits", &["1 | 3033 | 6066", "2 | 3030 | 6066"])?;
     cluster.finish()
 }

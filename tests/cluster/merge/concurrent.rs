@@ -62,8 +62,7 @@ fn wait_listed(cluster: &Cluster, wanted: &[&str]) -> Result<()> {
     settle("the view to list the conflicts", || {
         cluster.nodes().iter().try_for_each(|node| {
             let select = "SELECT columns, siblings FROM system_views.conflicts";
-            let mut found = node.client()?.rows(select)?.shown()?;
-            found.sort();
+            let found = node.client()?.rows(select)?.sorted()?;
             ensure!(found == wanted, "{}: {found:?}", node.address());
             Ok(())
         })

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 use harness::cluster::{rounds, settle};
-use harness::cql::{Ask, code, frame_bytes, named_startup_body, opcode, query_body, read_reply};
+use harness::cql::{Ask, code, named_startup_body, opcode, read_reply};
 use harness::{Client, Cluster, Consistency, Reply, wait};
 
 use super::{expect, start};
@@ -76,7 +76,7 @@ fn clients_whose_writes_cross_leave_the_last_write_of_one() -> Result<()> {
             let delete = format!("DELETE FROM app.t WHERE k = {k} AND c = 0");
             let statement = if *turn == 1 && k % 2 == 1 { delete } else { set(k, *turn) };
             let ask = Ask { timestamp_us: Some((*turn).into()), ..Ask::at(Consistency::Quorum) };
-            link.send(&frame_bytes(4, 1, opcode::QUERY, &query_body(&statement, &ask)))?;
+            link.send_query(1, &statement, &ask)?;
         }
         for (link, _) in &mut links {
             let reply = read_reply(&link.receive()?)?;
@@ -151,7 +151,7 @@ fn a_replica_that_hangs_causes_warnings_and_a_refused_delete_cancels_nothing() -
     cluster.nodes()[2].pause()?;
     for (link, (level, statement, _)) in links.iter_mut().zip(&statements) {
         let ask = Ask { timestamp_us: Some(20), ..Ask::at(*level) };
-        link.send(&frame_bytes(4, 1, opcode::QUERY, &query_body(statement, &ask)))?;
+        link.send_query(1, statement, &ask)?;
     }
     for (link, (_, statement, warning)) in links.iter_mut().zip(&statements).rev() {
         match (read_reply(&link.receive()?)?, warning) {

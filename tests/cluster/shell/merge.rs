@@ -3,7 +3,6 @@
 use anyhow::{Result, ensure};
 use harness::Cluster;
 use harness::commands::{rows, succeed};
-use harness::cql::blob_literal;
 use harness::prompt::SHOP;
 use serde_json::{Value, json};
 
@@ -13,8 +12,7 @@ fn conflicts_are_listed_and_a_write_of_the_shell_replaces_them() -> Result<()> {
     let table = "CREATE TABLE shop.t (k int PRIMARY KEY, v text, w int) WITH conflict = 'merge'";
     cluster.define(&[SHOP[0], table])?;
     let mut client = cluster.node(0).client()?;
-    let seen = client.rows("SELECT context() FROM shop.t WHERE k = 1")?;
-    let seen = blob_literal(seen.bytes(0, "context()")?);
+    let seen = client.context_of("shop.t WHERE k = 1")?;
     for v in ["a", "b"] {
         client.run(&format!("UPDATE shop.t USING CONTEXT {seen} SET v = '{v}' WHERE k = 1"))?;
     }

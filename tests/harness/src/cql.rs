@@ -303,10 +303,15 @@ impl Client {
 
     /// Executes a statement at `level` that must fail, and returns the error.
     pub fn refusal_at(&mut self, statement: &str, level: Consistency) -> Result<Refusal> {
-        match self.query_at(statement, level)? {
-            Reply::Refused(refusal) => Ok(refusal),
-            reply => bail!("{statement} at {level}: expected an error, got {reply:?}"),
-        }
+        self.query_at(statement, level)?
+            .refusal()
+            .with_context(|| format!("{statement} at {level}"))
+    }
+
+    /// Returns the context of a row, as a blob literal. `row` is a table with a WHERE clause.
+    pub fn context_of(&mut self, row: &str) -> Result<String> {
+        let rows = self.rows(&format!("SELECT context() FROM {row}"))?;
+        Ok(blob_literal(rows.bytes(0, "context()")?))
     }
 
     /// Returns a new idempotency key for the CQL partition `k` of a table, as a blob literal.
@@ -392,6 +397,11 @@ impl Client {
         Ok(self.io(|io| io.write_all(bytes))?)
     }
 
+    /// Sends a QUERY on a stream, without waiting for its response.
+    pub fn send_query(&mut self, stream: i16, statement: &str, ask: &Ask<'_>) -> Result<()> {
+        self.send(&frame_bytes(4, stream, opcode::QUERY, &query_body(statement, ask)))
+    }
+
     /// Shuts down the sending half of the connection.
     pub fn finish_sending(&mut self) -> Result<()> {
         Ok(self.socket.shutdown(std::net::Shutdown::Write)?)
@@ -436,10 +446,7 @@ impl Client {
             Err(error) if error.kind() == ErrorKind::ConnectionReset => return Ok(None),
             peeked => peeked.context("no response and no disconnect")?,
         };
-        match reply::read(&self.receive()?)?.0 {
-            Reply::Refused(refusal) => Ok(Some(refusal)),
-            reply => bail!("expected an error or a disconnect, got {reply:?}"),
-        }
+        reply::read(&self.receive()?)?.0.refusal().map(Some)
     }
 }
 
@@ -488,7 +495,7 @@ pub fn query_body(statement: &str, ask: &Ask<'_>) -> Vec<u8> {
 }
 
 /// The body of a BATCH.
-pub fn batch_body(batch: &Batch<'_>) -> Vec<u8> {
+fn batch_body(batch: &Batch<'_>) -> Vec<u8> {
     let length_u16 = |length: usize| u16::try_from(length).expect("tests send short batches");
     let mut body = vec![batch.kind];
     body.extend(length_u16(batch.statements.len()).to_be_bytes());

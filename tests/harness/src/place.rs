@@ -77,6 +77,14 @@ pub fn scratch(name: &str) -> Result<TempDir> {
     Ok(tempfile::Builder::new().prefix(&format!("{name}-")).tempdir_in(shared()?)?)
 }
 
+/// Like [`scratch`], and also returns a path in that directory which does not exist yet.
+pub fn scratch_path(name: &str) -> Result<(TempDir, String)> {
+    let directory = scratch(name)?;
+    let path = directory.path().join(name);
+    let path = path.to_str().context("the path is not UTF-8")?.to_owned();
+    Ok((directory, path))
+}
+
 /// Waits for and takes the lock of this name, which all test processes share.
 pub fn lock(name: &str) -> Result<File> {
     let file = File::create(shared()?.join(format!("{name}.lock")))?;

@@ -212,8 +212,7 @@ impl Model {
         let mut client = self.cluster.nodes()[0].client()?;
         for mode in MODES {
             let select = format!("SELECT k, v FROM {keyspace}.t_{mode}");
-            let mut found = client.rows_at(&select, Consistency::Quorum)?.shown()?;
-            found.sort();
+            let found = client.rows_at(&select, Consistency::Quorum)?.sorted()?;
             let own = rows.iter().filter(|((table, _), _)| *table == mode);
             let expected: BTreeSet<_> = own.map(|((_, k), v)| format!("{k} | {v}")).collect();
             assert_eq!(found, Vec::from_iter(expected), "{select}");

@@ -1,6 +1,6 @@
 //! Restores into tables and clusters that differ from those of the backup.
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 use harness::{Cluster, Node, place};
 
 use super::{done, refusal, run};
@@ -28,9 +28,7 @@ const RECREATED: &str = "CREATE TABLE app.$name (p int, c int, shared int STATIC
 
 #[test]
 fn a_backup_is_restored_after_any_alter_and_into_other_data_centers() -> Result<()> {
-    let home = place::scratch("backup-folders")?;
-    let folder = home.path().join("altered");
-    let folder = folder.to_str().context("the path is not UTF-8")?;
+    let (_home, folder) = place::scratch_path("altered")?;
     let long = "t".repeat(222);
     let tables = [("carts", "siblings"), (long.as_str(), "lww")];
     let for_each_table = |node: &Node, statements: &[&str]| -> Result<Vec<String>> {
@@ -62,22 +60,22 @@ fn a_backup_is_restored_after_any_alter_and_into_other_data_centers() -> Result<
     ensure!(before.len() == 5, "{before:?}");
     let later = &format!("{folder}-later");
     let node = &source.nodes()[0];
-    done(node, &["backup", folder])?;
+    done(node, &["backup", &folder])?;
     // With one more dropped column, the rows of the later backup must be renumbered.
     for_each_table(node, &["ALTER TABLE app.$name ADD x int", "ALTER TABLE app.$name DROP x"])?;
     done(node, &["backup", later])?;
 
     for_each_table(node, &["ALTER TABLE app.$name DROP name", "TRUNCATE app.$name"])?;
-    let restored = run(node, &["restore", folder])?;
+    let restored = run(node, &["restore", &folder])?;
     ensure!(restored.stderr.matches("are not restored: name.").count() == 2, "{restored:?}");
     for_each_table(node, &["ALTER TABLE app.$name ADD name text", "TRUNCATE app.$name"])?;
-    done(node, &["restore", folder])?;
+    done(node, &["restore", &folder])?;
     assert_eq!(for_each_table(node, &select)?, before);
     source.finish()?;
 
     let target = Cluster::builder("recreated").nodes(1).set("node.datacenter=west").start()?;
     let node = &target.nodes()[0];
-    let restored = run(node, &["restore", folder])?;
+    let restored = run(node, &["restore", &folder])?;
     let warning = "is created with replication = {'class': 'NetworkTopologyStrategy', 'west': 1}";
     ensure!(restored.stderr.matches(warning).count() == 2, "{restored:?}");
     assert_eq!(for_each_table(node, &select)?, before);
@@ -88,12 +86,12 @@ fn a_backup_is_restored_after_any_alter_and_into_other_data_centers() -> Result<
     node.client()?.run("CREATE TABLE system_x.t (k int PRIMARY KEY, at point)")?;
 
     for_each_table(node, &["DROP TABLE app.$name", &RECREATED.replace("age int", "age text")])?;
-    let refused = refusal(node, &["restore", folder])?;
+    let refused = refusal(node, &["restore", &folder])?;
     ensure!(refused.contains("it has no column age of type int"), "{refused}");
 
     for_each_table(node, &["DROP TABLE app.$name", RECREATED])?;
     for _ in 0..2 {
-        done(node, &["restore", folder])?;
+        done(node, &["restore", &folder])?;
         assert_eq!(for_each_table(node, &select)?, before);
     }
     let extra = for_each_table(node, &["SELECT extra FROM app.$name"])?;

@@ -2,7 +2,6 @@
 
 use anyhow::{Result, ensure};
 use harness::browser::Browser;
-use harness::cql::blob_literal;
 use harness::{Cluster, Consistency, admin};
 
 use super::{TABLES, console_url, visit};
@@ -21,8 +20,7 @@ fn the_page_shows_the_cluster_and_what_is_wrong_with_it() -> Result<()> {
     }
     cluster
         .define(&["CREATE TABLE app.m (k int PRIMARY KEY, mail int) WITH conflict = 'merge'"])?;
-    let seen = client.rows("SELECT context() FROM app.m WHERE k = 7")?;
-    let seen = blob_literal(seen.bytes(0, "context()")?);
+    let seen = client.context_of("app.m WHERE k = 7")?;
     for mail in 0..3 {
         let update = format!("UPDATE app.m USING CONTEXT {seen} SET mail = {mail} WHERE k = 7");
         client.run_at(&update, Consistency::All)?;

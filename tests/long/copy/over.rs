@@ -4,15 +4,12 @@ use std::io::Write as _;
 use std::process::Stdio;
 
 use anyhow::{Context as _, Result, ensure};
-use harness::{Client, cql, wait};
+use harness::{Client, wait};
 
 use super::{COLUMNS, LIMIT, Place, create};
 
 fn versions(client: &mut Client, key: i32) -> Result<Vec<String>> {
-    let rows = client.rows(&format!("SELECT v FROM app.t WHERE k = {key}"))?;
-    let mut versions = rows.texts("v")?;
-    versions.sort_unstable();
-    Ok(versions)
+    client.rows(&format!("SELECT v FROM app.t WHERE k = {key}"))?.sorted()
 }
 
 /// Creates one row with siblings `a` and `b` and another with `c`, and exports them.
@@ -46,8 +43,7 @@ fn importing_a_dump_into_its_own_table_restores_only_missing_rows() -> Result<()
 #[test]
 fn writes_made_after_the_dump_remain_as_siblings() -> Result<()> {
     let (place, mut client) = dumped("copy-newer")?;
-    let rows = client.rows("SELECT context() FROM app.t WHERE k = 1")?;
-    let context = cql::blob_literal(rows.bytes(0, "context()")?);
+    let context = client.context_of("app.t WHERE k = 1")?;
     client.run(&format!("INSERT INTO app.t (k, v) VALUES (1, 'newer') USING CONTEXT {context}"))?;
     for _ in 0..2 {
         place.run(RESTORE)?;
@@ -103,9 +99,7 @@ fn importing_a_dump_into_another_table_creates_siblings() -> Result<()> {
     for beside in [true, false] {
         let said = place.run(&RESTORE.replace("app.t", "app.u"))?;
         ensure!(said.contains("1 keys now have siblings") == beside, "{said}");
-        let rows = client.rows("SELECT v FROM app.u WHERE k = 1")?;
-        let mut found = rows.texts("v")?;
-        found.sort_unstable();
+        let found = client.rows("SELECT v FROM app.u WHERE k = 1")?.sorted()?;
         ensure!(found == ["a", "b", "mine"], "{found:?}");
     }
     let rows = client.rows("SELECT v FROM app.u WHERE k = 2")?;

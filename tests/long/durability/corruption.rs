@@ -10,12 +10,12 @@ use std::fs;
 use std::thread;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, ensure};
 use harness::commands::run_on;
 use harness::damage::{self, AppliedDamage, KINDS, Kind};
 use harness::ledger::Ledger;
 use harness::sickness::{LASTING, Sickness, spoil_sector};
-use harness::{Advice, Client, Cluster, Consistency, Node, Reply, Tear, TestRng};
+use harness::{Advice, Client, Cluster, Consistency, Node, Tear, TestRng};
 use harness::{admin, log, place, wait};
 
 use super::load::read_back_at;
@@ -350,12 +350,8 @@ fn write(cluster: &Cluster, rows: &mut u32, more: u32) -> Result<()> {
             };
             let inserts: String = (first..first + 10).map(insert).collect();
             let batch = format!("BEGIN UNLOGGED BATCH {inserts} APPLY BATCH");
-            let taken = || match client.query(&batch)? {
-                Reply::Void => Ok(()),
-                reply => bail!("{reply:?}"),
-            };
             // The victim may have been marked up only a moment ago.
-            wait::until_ok("a write at QUORUM", LIMIT, taken)?;
+            wait::until_ok("a write at QUORUM", LIMIT, || client.run(&batch))?;
         }
     }
     *rows += more;

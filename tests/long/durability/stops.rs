@@ -7,7 +7,7 @@ use std::process::Command;
 
 use anyhow::{Result, ensure};
 use harness::cluster::{READY_LIMIT, settle};
-use harness::cql::{Ask, blob_literal, frame_bytes, opcode, query_body};
+use harness::cql::{Ask, blob_literal, opcode};
 use harness::{Cluster, Consistency};
 
 use super::load::define;
@@ -27,8 +27,7 @@ fn a_stopping_node_delivers_writes_acknowledged_at_one_to_every_replica() -> Res
     let value = "x".repeat(VALUE_BYTES);
     for k in 0..ROWS {
         let insert = format!("INSERT INTO app.long (k, v) VALUES ({k}, '{value}')");
-        let body = query_body(&insert, &Ask::at(Consistency::One));
-        client.send(&frame_bytes(4, k, opcode::QUERY, &body))?;
+        client.send_query(k, &insert, &Ask::at(Consistency::One))?;
     }
     for _ in 0..ROWS {
         let frame = client.receive()?;

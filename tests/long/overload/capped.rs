@@ -59,7 +59,5 @@ impl Drop for Containers {
 }
 
 fn docker(words: &[&str]) -> Result<String> {
-    let outcome = wait::run(Command::new("docker").args(words), commands::LIMIT)?;
-    ensure!(outcome.status.success(), "docker {}: {}", words[0], outcome.stderr);
-    Ok(outcome.stdout)
+    wait::output(Command::new("docker").args(words), commands::LIMIT)
 }

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use harness::cql::code::{OVERLOADED, READ_TIMEOUT, WRITE_TIMEOUT};
-use harness::cql::{Ask, frame_bytes, opcode, query_body, read_reply};
+use harness::cql::{Ask, opcode, read_reply};
 use harness::{Client, Consistency, Reply, TestRng};
 
 use super::kinds::{Effect, Kind};
@@ -39,12 +39,7 @@ impl HeavyClient {
                 let number = NUMBERS.fetch_add(1, Ordering::Relaxed);
                 let statement = (kind.statement)(number, &mut self.rng);
                 let ask = Ask { page_rows: Some(5_000), ..Ask::at(kind.level) };
-                client.send(&frame_bytes(
-                    4,
-                    stream,
-                    opcode::QUERY,
-                    &query_body(&statement, &ask),
-                ))?;
+                client.send_query(stream, &statement, &ask)?;
                 sent.insert(stream, number);
             }
             if sent.is_empty() || (stop.load(Ordering::Relaxed) && kind.effect == Effect::None) {

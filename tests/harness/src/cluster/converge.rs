@@ -89,9 +89,8 @@ impl Cluster {
         let mut expected: Vec<_> = expected.into_iter().map(|row| row.to_string()).collect();
         expected.sort();
         for node in self.running() {
-            let read = || node.client()?.rows_at(select, Consistency::All)?.shown();
-            let mut rows = settle("all replicas to serve", read)?;
-            rows.sort();
+            let read = || node.client()?.rows_at(select, Consistency::All)?.sorted();
+            let rows = settle("all replicas to serve", read)?;
             ensure!(rows == expected, "{} reads {rows:?}, not {expected:?}", node.address());
         }
         Ok(())

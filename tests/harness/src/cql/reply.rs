@@ -40,6 +40,16 @@ pub enum Reply {
     Refused(Refusal),
 }
 
+impl Reply {
+    /// Returns the error, and fails for any other response.
+    pub fn refusal(self) -> Result<Refusal> {
+        match self {
+            Self::Refused(refusal) => Ok(refusal),
+            reply => bail!("expected an error, got {reply:?}"),
+        }
+    }
+}
+
 /// An error of the server.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Refusal {
@@ -83,6 +93,13 @@ impl Rows {
             Ok(cells.join(" | "))
         };
         self.cells.iter().map(line).collect()
+    }
+
+    /// Like [`Self::shown`], in sorted order.
+    pub fn sorted(&self) -> Result<Vec<String>> {
+        let mut rows = self.shown()?;
+        rows.sort();
+        Ok(rows)
     }
 
     /// The bytes of one cell.
