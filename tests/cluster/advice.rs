@@ -4,6 +4,7 @@
 use anyhow::{Result, ensure};
 use harness::cluster::MOVED_WITHIN;
 use harness::commands::run_on;
+use harness::cql::simple_keyspace;
 use harness::{Advice, Cluster, Consistency};
 
 const ROWS: usize = 50;
@@ -47,10 +48,7 @@ fn each_advised_departure_keeps_all_rows() -> Result<()> {
     Advice::find(&cluster.node(3).log()?, "remove")?.on(nodes[0]).follow()?;
 
     // The removed node is the only source of some ring partitions of a new keyspace.
-    client.run(
-        "CREATE KEYSPACE lone WITH replication = \
-         {'class': 'SimpleStrategy', 'replication_factor': 1}",
-    )?;
+    client.run(&simple_keyspace("lone", 1))?;
     (1..3).try_for_each(|node| cluster.node(node).start())?;
     cluster.wait_ready()?;
     cluster.wait_alive()?;

@@ -61,17 +61,9 @@ fn prepared_statements_and_texts_go_together() -> Result<()> {
         };
         assert_eq!(client.batch(&unknown)?.refusal()?.code, UNPREPARED);
 
-        let spanning = |batch_kind, partitions: Range<i32>| Batch {
-            kind: batch_kind,
-            statements: partitions
-                .map(|p| {
-                    (
-                        BatchStatement::Prepared(&id[..]),
-                        vec![Some(int(p)), Some(int(1)), Some(text("x"))],
-                    )
-                })
-                .collect(),
-            ..batch.clone()
+        let spanning = |batch_kind, partitions: Range<i32>| {
+            let rows = partitions.map(|p| vec![Some(int(p)), Some(int(1)), Some(text("x"))]);
+            Batch { kind: batch_kind, ..Batch::unlogged(&id, rows, Consistency::Quorum) }
         };
         for (batch_kind, partitions) in [(0, 10..20), (1, 20..30)] {
             let reply = client.batch(&spanning(batch_kind, partitions))?;

@@ -9,6 +9,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use harness::Cluster;
 use harness::admin;
+use harness::cql::simple_keyspace;
 use harness::python::{self, Python};
 use ring::{HostId, Placement, Ring, Strategy};
 use scylla::client::session::Session;
@@ -30,7 +31,7 @@ fn five_nodes(name: &str) -> Result<Cluster> {
     builder.start()
 }
 
-async fn run(session: &Session, statement: &str) -> Result<()> {
+pub(crate) async fn run(session: &Session, statement: &str) -> Result<()> {
     let done = session.query_unpaged(Statement::new(statement), ()).await;
     done.with_context(|| statement.to_owned())?;
     Ok(())
@@ -51,7 +52,7 @@ async fn create_keyspace(session: &Session, name: &str, replication: &str) -> Re
 async fn the_scylla_driver_carries_contexts_as_blobs() -> Result<()> {
     let cluster = five_nodes("contexts")?;
     let session = cluster.scylla_session().await?;
-    create_keyspace(&session, "app", "'class': 'SimpleStrategy', 'replication_factor': 3").await?;
+    run(&session, &simple_keyspace("app", 3)).await?;
     run(&session, "CREATE TABLE app.carts (id int PRIMARY KEY, items text)").await?;
     let insert = "INSERT INTO app.carts (id, items) VALUES (?, ?)";
     let insert = prepare(&session, insert, Consistency::Quorum).await?;

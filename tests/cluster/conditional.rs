@@ -14,6 +14,7 @@ use anyhow::Result;
 use driver::Session;
 use harness::Cluster;
 use harness::cluster::Builder;
+use harness::cql::simple_keyspace;
 
 /// The conflict modes. Each is also the name of a keyspace whose tables have that mode.
 const MODES: [&str; 3] = ["siblings", "lww", "merge"];
@@ -24,10 +25,7 @@ fn start(builder: Builder, modes: &[&str], tables: &[&str]) -> Result<Cluster> {
     let cluster = builder.start()?;
     let factor = cluster.nodes().len().min(3);
     for mode in modes {
-        let keyspace = format!(
-            "CREATE KEYSPACE {mode} WITH conflict = '{mode}' AND replication = \
-             {{'class': 'SimpleStrategy', 'replication_factor': {factor}}}"
-        );
+        let keyspace = format!("{} AND conflict = '{mode}'", simple_keyspace(mode, factor));
         let tables: Vec<_> = tables.iter().map(|it| format!("CREATE TABLE {mode}.{it}")).collect();
         let statements: Vec<_> = [&keyspace].into_iter().chain(&tables).map(|it| &**it).collect();
         cluster.define(&statements)?;

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use harness::cluster::settle;
+use harness::cql::simple_keyspace;
 use harness::place::CQL_PORT;
 use harness::python::{self, Python};
 use harness::{Client, Cluster, Consistency, threads, wait};
@@ -43,20 +44,13 @@ fn expect_of(client: &mut Client, node: IpAddr, change: &str) -> Result<()> {
     }
 }
 
-fn create_keyspace(name: &str) -> String {
-    format!(
-        "CREATE KEYSPACE {name} WITH replication = \
-         {{'class': 'SimpleStrategy', 'replication_factor': 3}}"
-    )
-}
-
 /// A client that receives a table's event can use the table on that node at once.
 #[test]
 fn every_node_sends_a_schema_event_only_after_applying_the_change() -> Result<()> {
     let cluster = Cluster::builder("events-schema").start()?;
     let mut listeners = listeners(&cluster, &["SCHEMA_CHANGE"])?;
     let mut client = cluster.nodes()[0].client()?;
-    client.run(&create_keyspace("app"))?;
+    client.run(&simple_keyspace("app", 3))?;
     for listener in &mut listeners {
         expect(listener, "SCHEMA_CHANGE CREATED KEYSPACE app")?;
     }
@@ -110,7 +104,7 @@ fn events_announce_when_a_node_joins_goes_down_or_comes_up() -> Result<()> {
 fn disturb(cluster: &mut Cluster) -> Result<()> {
     let mut client = cluster.nodes()[1].client()?;
     let changes = [
-        &create_keyspace("app"),
+        &simple_keyspace("app", 3),
         "CREATE TABLE app.gone (k int PRIMARY KEY)",
         "CREATE TABLE app.stays (k int PRIMARY KEY, v text)",
         "DROP TABLE app.gone",
@@ -164,7 +158,7 @@ async fn the_scylla_driver_learns_of_changes_without_asking() -> Result<()> {
     let cluster = Cluster::builder("events-scylla").start()?;
     let session = connect(&cluster).await?;
     let mut client = cluster.nodes()[1].client()?;
-    client.run(&create_keyspace("app"))?;
+    client.run(&simple_keyspace("app", 3))?;
     client.run("CREATE TABLE app.one (k int PRIMARY KEY)")?;
     tables(&session, &["one"]).await?;
     client.run("CREATE TABLE app.two (k int PRIMARY KEY)")?;

@@ -9,7 +9,7 @@ mod stand_ins;
 
 use std::net::IpAddr;
 
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 use harness::{Client, Cluster, Consistency, admin, threads};
 
 /// Starts a cluster with the keyspace `app` at replication factor 3, and without anti-entropy.
@@ -23,13 +23,7 @@ fn cluster(name: &str, nodes: usize, settings: &[&str], tables: &[&str]) -> Resu
 
 /// Returns the total number of hints on all running nodes.
 fn pending(cluster: &Cluster) -> Result<u64> {
-    cluster.running().map(|node| pending_at(node.address())).sum()
-}
-
-fn pending_at(node: IpAddr) -> Result<u64> {
-    let hints = admin::api(node, "hints")?;
-    let targets = hints["targets"].as_array().context("no targets")?;
-    targets.iter().map(|target| target["pending"].as_u64().context("no count")).sum()
+    cluster.running().map(|node| admin::pending_hints(&admin::api(node.address(), "hints")?)).sum()
 }
 
 /// Runs `work` on several concurrent clients of one node, passing each its index.

@@ -10,8 +10,9 @@ use harness::python::{self, Python};
 use harness::{Cluster, Reply};
 use scylla::client::session::Session;
 use scylla::statement::Consistency;
-use scylla::statement::Statement;
 use scylla::statement::prepared::PreparedStatement;
+
+use crate::clients::run;
 
 const KEYSPACE: &str =
     "CREATE KEYSPACE app WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}";
@@ -25,11 +26,6 @@ const CHANGES: &[(&str, &[&str])] = &[
     ("DROP TABLE app.p", &[]),
     ("CREATE TABLE app.p (k int PRIMARY KEY, d text)", &["k", "d"]),
 ];
-
-async fn run(session: &Session, statement: &str) -> Result<()> {
-    let done = session.query_unpaged(Statement::new(statement), ()).await;
-    done.map(|_| ()).with_context(|| statement.to_owned())
-}
 
 /// The columns of the result, and how many rows it has.
 async fn columns(session: &Session, all: &PreparedStatement) -> Result<(Vec<String>, usize)> {

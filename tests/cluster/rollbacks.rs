@@ -6,6 +6,7 @@ use anyhow::{Result, ensure};
 use harness::changes::Consumer;
 use harness::cluster::{Builder, settle, settle_true};
 use harness::commands::{run_on, starling, succeed};
+use harness::cql::simple_keyspace;
 use harness::{Advice, Cluster, Consistency, Node, admin, log};
 
 const TABLE: &str = "CREATE TABLE app.t (k int PRIMARY KEY) WITH conflict = 'lww'";
@@ -146,9 +147,7 @@ fn old_rows_are_dropped_only_while_most_replicas_are_intact() -> Result<()> {
     let mut cluster = builder.start_app(&[TABLE])?;
     let mut client = cluster.node(0).client()?;
     for (keyspace, factor) in [("one", 1), ("two", 2)] {
-        let replication = format!("{{'class': 'SimpleStrategy', 'replication_factor': {factor}}}");
-        let create = format!("CREATE KEYSPACE {keyspace} WITH replication = {replication}");
-        cluster.define(&[&create, &TABLE.replace("app", keyspace)])?;
+        cluster.define(&[&simple_keyspace(keyspace, factor), &TABLE.replace("app", keyspace)])?;
     }
     for keyspace in ["app", "one", "two"] {
         let insert = |key| format!("INSERT INTO {keyspace}.t (k) VALUES ({key})");
@@ -215,8 +214,7 @@ fn a_short_wait_refuses_only_a_copy_with_rows_of_its_table() -> Result<()> {
     let mut cluster = builder.listed(&[log::LOST_WRITES]).start_app(&[
         &short,
         &empty,
-        "CREATE KEYSPACE one WITH replication = \
-         {'class': 'SimpleStrategy', 'replication_factor': 1}",
+        &simple_keyspace("one", 1),
         "CREATE TABLE one.orders (k int PRIMARY KEY)",
     ])?;
     let mut client = cluster.node(0).client()?;

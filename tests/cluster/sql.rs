@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
 use harness::cluster::READY_LIMIT;
-use harness::cql::blob_literal;
+use harness::cql::{blob_literal, simple_keyspace};
 use harness::{Client, Cluster, Node, Reply, commands, place, wait};
 
 use self::script::{Answer, Answers, Kind, Step, read, with_answers};
@@ -118,10 +118,7 @@ fn check_scripts(cluster: Cluster, scripts: &[PathBuf]) -> Result<()> {
     ensure!(!scripts.is_empty(), "there are no scripts");
     for script in scripts {
         let name = &keyspace_of(script)?;
-        cluster.define(&[&format!(
-            "CREATE KEYSPACE {name} WITH replication = \
-             {{'class': 'SimpleStrategy', 'replication_factor': {factor}}}"
-        )])?;
+        cluster.define(&[&simple_keyspace(name, factor)])?;
         let mut clients = cluster.running().map(Node::client).collect::<Result<Vec<_>>>()?;
         clients.iter_mut().try_for_each(|client| client.run(&format!("USE {name}")))?;
         let mut names = BTreeMap::new();
@@ -143,11 +140,8 @@ fn check_scripts(cluster: Cluster, scripts: &[PathBuf]) -> Result<()> {
 fn replies(cluster: &Cluster, script: &Path, steps: &[Step], kind: Kind) -> Result<Vec<Reply>> {
     let name = &keyspace_of(script)?;
     let mut client = cluster.nodes()[0].client()?;
-    client.run(&format!(
-        "CREATE KEYSPACE \"{name}\" WITH replication = {{'class': 'SimpleStrategy', \
-         'replication_factor': 1}} AND conflict = '{}'",
-        kind.name()
-    ))?;
+    let keyspace = simple_keyspace(&format!("\"{name}\""), 1);
+    client.run(&format!("{keyspace} AND conflict = '{}'", kind.name()))?;
     client.run(&format!("USE \"{name}\""))?;
     let mut names = BTreeMap::new();
     let replies = steps.iter().map(|step| execute(&mut client, step, &mut names)).collect();

@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use harness::cluster::{settle, wait_equal_at};
 use harness::commands::command_on;
-use harness::cql::{Batch, BatchStatement};
+use harness::cql::Batch;
 use harness::{Client, Cluster, Consistency, Reply, admin, log, threads, wait};
 use serde_json::{Value, json};
 
@@ -48,13 +48,7 @@ fn write(node: IpAddr, partitions: impl Iterator<Item = usize>) -> Result<()> {
             let text = text.as_bytes()[..VALUE_BYTES].to_vec();
             vec![Some(int(partition)), Some(int(row)), Some(text)]
         };
-        let rows = (0..PARTITION_ROWS).map(|row| (BatchStatement::Prepared(&id), values(row)));
-        let batch = Batch {
-            kind: 1,
-            statements: rows.collect(),
-            level: Consistency::Quorum,
-            timestamp: None,
-        };
+        let batch = Batch::unlogged(&id, (0..PARTITION_ROWS).map(values), Consistency::Quorum);
         let reply = client.batch(&batch)?;
         ensure!(reply == Reply::Void, "partition {partition}: {reply:?}");
     }

@@ -440,10 +440,7 @@ fn a_backup_during_joins_has_every_row_or_does_not_look_complete() -> Result<()>
                 ensure!(taken.stderr.contains("partitions moved"), "{}", taken.stderr);
                 refused += 1;
             }
-            let status = admin::api(node.address(), "status")?;
-            let members = status["members"].as_array().context("members")?;
-            let replicas = members.iter().filter(|it| it["role"] == "replica").count();
-            if replicas == 5 && status["moves"].as_array().context("moves")?.is_empty() {
+            if admin::settled_members(&admin::api(node.address(), "status")?, 5).is_ok() {
                 break;
             }
         }

@@ -215,12 +215,10 @@ pub(crate) fn wait_members(compose: &Compose, count: usize) -> Result<()> {
         for node in NODES {
             let address = compose.address(node)?;
             let status = admin::api(address, "status")?;
-            let members = status["members"].as_array().context("members")?;
-            let is_whole = |member: &Value| member["state"] == "up" && member["role"] == "replica";
-            let is_at_rest = status["moves"].as_array().is_some_and(Vec::is_empty);
+            let members = admin::settled_members(&status, count).context(node)?;
+            let are_up = members.iter().all(|member| member["state"] == "up");
             let is_known = members.iter().any(|it| it["address"] == format!("{address}:7000"));
-            let are_there = members.len() == count && members.iter().all(is_whole);
-            ensure!(are_there && is_at_rest && is_known, "{node} at {address}: {status:#}");
+            ensure!(are_up && is_known, "{node} at {address}: {status:#}");
         }
         Ok(())
     })

@@ -6,6 +6,7 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use harness::cql::simple_keyspace;
 use harness::{Client, Cluster, Consistency, Node, Reply, Writer, Writers, admin, threads};
 use parking_lot::Mutex;
 use uuid::Uuid;
@@ -135,12 +136,9 @@ fn without_a_majority_of_seeds_data_is_served_and_the_schema_cannot_change() -> 
     cluster.node(2).kill()?;
     let down = cluster.addresses().split_off(1);
     let mut client = cluster.node(0).client()?;
-    for statement in [
-        "CREATE TABLE app.u (k int PRIMARY KEY)",
-        "CREATE KEYSPACE other WITH replication = \
-         {'class': 'SimpleStrategy', 'replication_factor': 1}",
-        "DROP TABLE app.t",
-    ] {
+    for statement in
+        ["CREATE TABLE app.u (k int PRIMARY KEY)", &simple_keyspace("other", 1), "DROP TABLE app.t"]
+    {
         let refusal = client.refusal(statement)?;
         ensure!(refusal.message.contains("did not agree"), "{statement}: {refusal:?}");
         let names_seeds = down.iter().all(|node| refusal.message.contains(&node.to_string()));

@@ -10,7 +10,7 @@ use harness::cluster::READY_LIMIT;
 use harness::machines::Machines;
 use harness::manual::{self, Manual};
 use harness::place::STORE_SIZES;
-use harness::{Advice, wait};
+use harness::{Advice, admin, wait};
 use rustix::process::Signal;
 use serde_json::Value;
 
@@ -335,13 +335,8 @@ impl Operator {
     fn wait_members(&self, count: usize) -> Result<()> {
         let at_rest = |machine| {
             let status = self.status(machine)?;
-            let members = status["members"].as_array().context("no members")?.clone();
-            let is_whole = |member: &Value| member["state"] == "up" && member["role"] == "replica";
-            let is_still = status["moves"].as_array().is_some_and(Vec::is_empty);
-            ensure!(
-                members.len() == count && members.iter().all(is_whole) && is_still,
-                "{status:#}"
-            );
+            let members = admin::settled_members(&status, count)?.to_vec();
+            ensure!(members.iter().all(|member| member["state"] == "up"), "{status:#}");
             self.run(WORKSTATION, &format!("starling status --ready --host 10.0.0.{machine}"))?;
             Ok(members)
         };

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context as _, Result, ensure};
-use harness::cql::{Ask, Batch, BatchStatement};
-use harness::{Client, Cluster, Consistency, Reply, admin, wait};
+use harness::cql::{Ask, Batch, pages_in_turn};
+use harness::{Client, Cluster, Consistency, Reply, Rows, admin, wait};
 
 /// Counts the rows that scans of a store have returned.
 const ROWS_READ: &str = "starling_store_rows_read_total";
@@ -39,18 +39,10 @@ fn page(
 
 /// Fetches all pages of a statement, rotating through the clients.
 fn pages(clients: &mut [Client], statement: &str, rows: i32) -> Result<Vec<Vec<String>>> {
-    let mut pages = Vec::new();
-    let mut state: Option<Vec<u8>> = None;
-    loop {
-        let turn = pages.len() % clients.len();
-        let (shown, next) = page(&mut clients[turn], statement, rows, state.as_deref())?;
-        ensure!(shown.len() <= usize::try_from(rows)?, "a page of {} rows", shown.len());
-        pages.push(shown);
-        state = next;
-        if state.is_none() {
-            return Ok(pages);
-        }
-    }
+    let pages = pages_in_turn(clients, statement, rows)?;
+    let longest = pages.iter().map(Rows::count).max();
+    ensure!(longest <= Some(usize::try_from(rows)?), "a page of {longest:?} rows");
+    pages.iter().map(Rows::shown).collect()
 }
 
 #[test]
@@ -86,13 +78,10 @@ fn fill(client: &mut Client, table: &str, rows: i32) -> Result<()> {
     let insert = format!("INSERT INTO {table} (p, c, v) VALUES (1, ?, ?)");
     let id = client.prepared_id(&insert)?;
     for first in (0..rows).step_by(10_000) {
-        let row = |c: i32| (BatchStatement::Prepared(&id), vec![Some(c.to_be_bytes().to_vec()); 2]);
-        let statements = (first..rows.min(first + 10_000)).map(row).collect();
-        let level = Consistency::One;
-        match client.batch(&Batch { kind: 1, statements, level, timestamp: None })? {
-            Reply::Void => {}
-            other => anyhow::bail!("row {first} of {table}: {other:?}"),
-        }
+        let values =
+            (first..rows.min(first + 10_000)).map(|c| vec![Some(c.to_be_bytes().to_vec()); 2]);
+        let reply = client.batch(&Batch::unlogged(&id, values, Consistency::One))?;
+        ensure!(reply == Reply::Void, "row {first} of {table}: {reply:?}");
     }
     Ok(())
 }

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
+use harness::cql::BatchStatement::{Prepared, Text};
 use harness::cql::code::{INVALID, PROTOCOL_ERROR, UNPREPARED};
-use harness::cql::{Ask, opcode, put_long_string, put_string};
+use harness::cql::{Ask, Batch, BatchStatement, batch_body, opcode, put_long_string, put_string};
 use harness::{Client, Cluster, Consistency, Refusal, Reply};
 
 use super::{assert_alive, one_node, one_node_of};
@@ -18,23 +19,15 @@ struct Case {
     phrase: &'static str,
 }
 
-/// Encodes a BATCH entry with statement text and no values.
-fn text(statement: &str) -> Vec<u8> {
-    let mut entry = vec![0];
-    put_long_string(&mut entry, statement);
-    entry.extend(0_u16.to_be_bytes());
-    entry
+/// A BATCH of this kind at ONE, with statements that have no values.
+fn batch(kind: u8, statements: &[BatchStatement<'_>]) -> Vec<u8> {
+    batch_with(kind, statements, &[])
 }
 
-/// A BATCH of this kind at ONE.
-fn batch(kind: u8, entries: &[Vec<u8>]) -> Vec<u8> {
-    let mut body = vec![kind];
-    let count = u16::try_from(entries.len()).expect("tests send short batches");
-    body.extend(count.to_be_bytes());
-    body.extend(entries.concat());
-    body.extend(Consistency::One.code().to_be_bytes());
-    body.push(0);
-    body
+/// Like [`batch`], but each statement has these values.
+fn batch_with(kind: u8, statements: &[BatchStatement<'_>], values: &[Option<Vec<u8>>]) -> Vec<u8> {
+    let statements = statements.iter().map(|statement| (*statement, values.to_vec())).collect();
+    batch_body(&Batch { kind, statements, level: Consistency::One, timestamp: None })
 }
 
 /// A QUERY at ONE with these values, each with its length.
@@ -59,45 +52,34 @@ fn register(kinds: &[&str]) -> Vec<u8> {
     body
 }
 
-fn insert(note_id: u32) -> Vec<u8> {
-    text(&format!("INSERT INTO app.notes (note_id) VALUES ({note_id})"))
-}
-
 const LOGGED: u8 = 0;
 const UNLOGGED: u8 = 1;
 const COUNTER: u8 = 2;
 
 fn batches() -> Vec<Case> {
     let of = |what, body, code, phrase| Case { what, opcode: opcode::BATCH, body, code, phrase };
-    let mut unprepared = vec![1, 0, 16];
-    unprepared.extend([7; 16]);
-    unprepared.extend([0, 0]);
-    let mut one_value_more = text("INSERT INTO app.notes (note_id) VALUES (1)");
-    one_value_more.truncate(one_value_more.len() - 2);
-    one_value_more.extend(b"\0\x01\0\0\0\x04\0\0\0\x01");
-    let mut lying = batch(UNLOGGED, &[insert(1)]);
+    let insert = Text("INSERT INTO app.notes (note_id) VALUES (1)");
+    let select = Text("SELECT body FROM app.notes WHERE note_id = 1");
+    let unknown_table = Text("DELETE FROM app.x WHERE k = 1");
+    let one_value_more = batch_with(UNLOGGED, &[insert], &[Some(vec![0, 0, 0, 1])]);
+    let mut unknown_entry = batch(LOGGED, &[insert]);
+    unknown_entry[3] = 2;
+    let mut lying = batch(UNLOGGED, &[insert]);
     lying[1..3].copy_from_slice(&[0, 2]);
-    let mut named = batch(UNLOGGED, &[insert(1)]);
+    let mut named = batch(UNLOGGED, &[insert]);
     *named.last_mut().expect("a batch has flags") = 0x40;
-    let select = text("SELECT body FROM app.notes WHERE note_id = 1");
-    let many: Vec<_> = (0..20_000).map(insert).collect();
     vec![
-        of("a batch of an unknown kind", batch(3, &[insert(1)]), PROTOCOL_ERROR, "batch"),
-        of("an entry of an unknown kind", batch(LOGGED, &[vec![2]]), PROTOCOL_ERROR, "batch"),
+        of("a batch of an unknown kind", batch(3, &[insert]), PROTOCOL_ERROR, "batch"),
+        of("an entry of an unknown kind", unknown_entry, PROTOCOL_ERROR, "batch"),
         of("a batch that counts one too many", lying, PROTOCOL_ERROR, ""),
         of("a batch with named values", named, PROTOCOL_ERROR, "names"),
-        of("an unprepared id", batch(UNLOGGED, &[insert(1), unprepared]), UNPREPARED, ""),
-        of("a SELECT", batch(UNLOGGED, &[insert(1), select]), INVALID, "SELECT"),
-        of("USE", batch(UNLOGGED, &[text("USE app")]), INVALID, "BATCH"),
-        of("a value without a marker", batch(UNLOGGED, &[one_value_more]), INVALID, "bind"),
-        of(
-            "no such table",
-            batch(UNLOGGED, &[text("DELETE FROM app.x WHERE k = 1")]),
-            INVALID,
-            "x",
-        ),
-        of("counters", batch(COUNTER, &[insert(1)]), INVALID, "non-counter statement"),
-        of("too many statements", batch(UNLOGGED, &many), INVALID, "batch"),
+        of("an unprepared id", batch(UNLOGGED, &[insert, Prepared(&[7; 16])]), UNPREPARED, ""),
+        of("a SELECT", batch(UNLOGGED, &[insert, select]), INVALID, "SELECT"),
+        of("USE", batch(UNLOGGED, &[Text("USE app")]), INVALID, "BATCH"),
+        of("a value without a marker", one_value_more, INVALID, "bind"),
+        of("no such table", batch(UNLOGGED, &[unknown_table]), INVALID, "x"),
+        of("counters", batch(COUNTER, &[insert]), INVALID, "non-counter statement"),
+        of("too many statements", batch(UNLOGGED, &vec![insert; 20_000]), INVALID, "batch"),
     ]
 }
 

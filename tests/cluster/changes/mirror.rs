@@ -5,6 +5,7 @@ use std::fs::{self, File};
 use anyhow::{Result, ensure};
 use harness::cluster::settle;
 use harness::commands::LIMIT;
+use harness::cql::simple_keyspace;
 use harness::manual::examples;
 use harness::python::Python;
 use harness::{Client, Cluster, Process, place, wait};
@@ -19,11 +20,7 @@ for row in db.execute('SELECT * FROM stock'): print(*row, sep=' | ')";
 fn the_python_mirror_equals_the_table_after_writes_a_kill_and_a_truncate() -> Result<()> {
     let (python, home) = (Python::with_starling()?, place::scratch("mirror")?);
     let cluster = Cluster::builder("changes-mirror").nodes(1).start()?;
-    cluster.define(&[
-        "CREATE KEYSPACE shop WITH replication = \
-         {'class': 'SimpleStrategy', 'replication_factor': 1}",
-        &examples::code(PAGE, "sql")?.concat(),
-    ])?;
+    cluster.define(&[&simple_keyspace("shop", 1), &examples::code(PAGE, "sql")?.concat()])?;
     let host = cluster.addresses()[0].to_string();
     let program = examples::code(PAGE, "python")?.concat().replace("127.0.0.1", &host);
     let command = |program: &str| {

@@ -2,6 +2,7 @@
 
 use anyhow::{Result, ensure};
 use harness::admin::{readiness, status};
+use harness::cql::simple_keyspace;
 use harness::{Advice, Cluster};
 
 /// The table that must survive.
@@ -127,8 +128,7 @@ fn seed_replace_says_so_if_it_cannot_remove_the_old_node() -> Result<()> {
         .start_app(TABLES)?;
     cluster.node(1).client()?.run("INSERT INTO app.t (k, v) VALUES (1, 'kept')")?;
     // Removing the only replica needs `--accept-loss`.
-    cluster.define(&["CREATE KEYSPACE lone WITH replication = \
-                      {'class': 'SimpleStrategy', 'replication_factor': 1}"])?;
+    cluster.define(&[&simple_keyspace("lone", 1)])?;
     cluster.node(0).kill()?;
     cluster.node(0).empty()?;
     cluster.bring_up(0)?;

@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use anyhow::{Context as _, Result, bail, ensure};
 use harness::cluster::settle_at;
 use harness::cql::code::INVALID;
+use harness::cql::simple_keyspace;
 use harness::{Client, Cluster, Consistency, admin, place};
 use serde_json::json;
 
@@ -107,8 +108,7 @@ fn a_stand_in_is_shown_with_its_hint_and_named_in_messages() -> Result<()> {
 /// Runs the statements of the how-to page.
 fn check_the_manual(cluster: &Cluster) -> Result<()> {
     cluster.define(&[
-        "CREATE KEYSPACE shop WITH replication = \
-         {'class': 'SimpleStrategy', 'replication_factor': 3}",
+        &simple_keyspace("shop", 3),
         "CREATE TABLE shop.carts (who text PRIMARY KEY, items set<text>)",
     ])?;
     let insert = "INSERT INTO shop.carts (who, items) VALUES ('alice', {'tea'})";

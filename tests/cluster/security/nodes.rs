@@ -33,11 +33,7 @@ fn a_node_without_the_secret_learns_why_it_is_refused_and_changes_nothing() -> R
     cluster.node(2).use_secret(&TestSecret::create(&directory.path().join("secret"))?);
     cluster.start_all()?;
     for (node, why) in [(1, "start the node with the cluster's --secret-file"), (2, "unknown CA")] {
-        settle("the stranger to name the cause", || {
-            let (status, text) = admin::readiness(cluster.addresses()[node])?;
-            ensure!(status == 503 && text.contains(why), "{status}: {text}");
-            Ok(())
-        })?;
+        cluster.node(node).wait_reason(why)?;
     }
     // This peer trusts the node, but has no certificate.
     let mut anonymous = rustls::ClientConfig::clone(&NodeTls::new(&secret.read()?)?.client);

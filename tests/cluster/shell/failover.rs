@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use harness::cql::simple_keyspace;
 use harness::prompt::{ask, person};
 use harness::terminal::CTRL_D;
 use harness::{Cluster, place};
@@ -11,8 +12,7 @@ use harness::{Cluster, place};
 fn failover_to_another_node_keeps_the_session_state() -> Result<()> {
     let mut cluster = Cluster::builder("failover").start()?;
     cluster.define(&[
-        "CREATE KEYSPACE shop WITH replication = \
-         {'class': 'SimpleStrategy', 'replication_factor': 3}",
+        &simple_keyspace("shop", 3),
         "CREATE TABLE shop.carts (who text PRIMARY KEY, items set<text>)",
     ])?;
     let home = place::scratch("failover")?;

@@ -5,6 +5,7 @@ use std::process::Command;
 use anyhow::{Context as _, Result, ensure};
 use harness::cluster::settle;
 use harness::commands::{starling, succeed};
+use harness::cql::simple_keyspace;
 use harness::prompt::{ask, person};
 use harness::terminal::{CTRL_D, plain};
 use harness::{Cluster, Terminal, place};
@@ -18,8 +19,7 @@ fn ensure_fits(text: &str) -> Result<()> {
 fn terminals_get_narrow_layouts_and_scripts_keep_theirs() -> Result<()> {
     let cluster = Cluster::builder("layouts").start()?;
     cluster.define(&[
-        "CREATE KEYSPACE zoo WITH replication = \
-         {'class': 'SimpleStrategy', 'replication_factor': 3}",
+        &simple_keyspace("zoo", 3),
         "CREATE TABLE zoo.pets (name text PRIMARY KEY, age int)",
     ])?;
     let (home, host) = (place::scratch("layouts")?, cluster.addresses()[0].to_string());

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Result, ensure};
-use harness::cql::Ask;
-use harness::{Client, Cluster, Consistency};
+use harness::cql::pages_in_turn;
+use harness::{Client, Cluster};
 
 use super::TABLE;
 
@@ -29,25 +29,14 @@ fn versions_of_one_row_are_never_split_between_two_pages() -> Result<()> {
     let (cluster, mut clients) = lines("pages")?;
     for page_rows in [1, 2, 4, 7, 100] {
         let mut pages: Vec<BTreeMap<i32, usize>> = Vec::new();
-        let mut state: Option<Vec<u8>> = None;
-        loop {
-            let client = &mut clients[pages.len() % 3];
-            let ask = Ask {
-                paging_state: state.as_deref(),
-                ..Ask::paged(Consistency::Quorum, page_rows)
-            };
-            let rows = client.rows_asked("SELECT c FROM app.lines WHERE p = 1", &ask)?;
+        for rows in pages_in_turn(&mut clients, "SELECT c FROM app.lines WHERE p = 1", page_rows)? {
             let mut page = BTreeMap::new();
             for row in 0..rows.count() {
                 *page.entry(rows.int(row, "c")?).or_default() += 1;
             }
             pages.push(page);
-            ensure!(pages.len() <= 100, "too many pages");
-            state = rows.paging_state;
-            if state.is_none() {
-                break;
-            }
         }
+        ensure!(pages.len() <= 100, "too many pages");
         let seen: Vec<_> = pages.iter().flatten().map(|(c, count)| (*c, *count)).collect();
         let wanted: Vec<_> = (0..ROWS).map(|c| (c, VERSIONS)).collect();
         assert_eq!(seen, wanted, "pages of {page_rows}: {pages:?}");

@@ -2,7 +2,8 @@
 
 use std::net::IpAddr;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
+use harness::admin::pending_hints;
 use harness::cluster::settle;
 use harness::commands::succeed_on;
 use harness::{Client, Cluster, Consistency, admin, place};
@@ -58,14 +59,9 @@ fn names_exactly(warning: &str, live: &[IpAddr], down: &[IpAddr]) -> Result<()> 
     Ok(())
 }
 
-fn pending(hints: &Value) -> Result<u64> {
-    let targets = hints["targets"].as_array().context("no targets")?;
-    targets.iter().map(|target| target["pending"].as_u64().context("no count")).sum()
-}
-
 /// The number of hints that one node stores.
 fn stored_hints(node: IpAddr) -> Result<u64> {
-    pending(&admin::api(node, "hints")?)
+    pending_hints(&admin::api(node, "hints")?)
 }
 
 fn hints_are_the_same(live: &[IpAddr], down: &[IpAddr]) -> Result<()> {
@@ -80,7 +76,10 @@ fn hints_are_the_same(live: &[IpAddr], down: &[IpAddr]) -> Result<()> {
         names_exactly(&client.warnings().concat(), live, down)?;
 
         let json: Value = serde_json::from_str(&succeed_on(*node, &["hints", "--json"])?.stdout)?;
-        ensure!((pending(&json)?, pending(&json["cluster"])?) == (own, total), "{json}");
+        ensure!(
+            (pending_hints(&json)?, pending_hints(&json["cluster"])?) == (own, total),
+            "{json}"
+        );
         let view = admin::api(*node, "view/cluster_hints")?;
         ensure!(view["missing"] == json["cluster"]["missing"], "{view}");
         ensure!(view["missing"].as_array().map(Vec::len) == Some(down.len()), "{view}");

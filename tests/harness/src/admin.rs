@@ -140,6 +140,20 @@ pub fn states(node: IpAddr) -> Result<BTreeMap<Uuid, String>> {
     members.map(|member| Ok((text(member, "host_id")?.parse()?, text(member, "state")?))).collect()
 }
 
+/// Checks that a status has no moves, and `count` members that own ring partitions. Returns them.
+pub fn settled_members(status: &Value, count: usize) -> Result<&[Value]> {
+    let members = list(status, "members")?;
+    let are_replicas = members.iter().all(|member| member["role"] == "replica");
+    let is_settled = members.len() == count && are_replicas && list(status, "moves")?.is_empty();
+    ensure!(is_settled, "expected {count} members at rest: {status}");
+    Ok(members)
+}
+
+/// Returns the number of pending hints in a response of `/api/hints`.
+pub fn pending_hints(hints: &Value) -> Result<u64> {
+    list(hints, "targets")?.iter().map(|target| number(target, "pending")).sum()
+}
+
 /// Returns the digest of the metadata for each epoch that a node has learned.
 pub fn epochs(node: IpAddr) -> Result<BTreeMap<u64, String>> {
     let value = api(node, "epochs")?;

@@ -34,6 +34,7 @@ use tempfile::TempDir;
 
 use crate::address_map::{BEHIND_PROXIES, BehindProxies};
 use crate::commands::succeed_on;
+use crate::cql::simple_keyspace;
 use crate::place::{self, INTERNODE_PORT, Network};
 use crate::proxy::{Links, ProxyAddresses};
 use crate::transient::{Transient, forbid_retry};
@@ -446,10 +447,7 @@ impl Cluster {
 
     /// Creates the keyspace `app` with this replication factor, and executes further DDL.
     pub fn define_app(&self, factor: usize, statements: &[&str]) -> Result<()> {
-        let keyspace = format!(
-            "CREATE KEYSPACE app WITH replication = \
-             {{'class': 'SimpleStrategy', 'replication_factor': {factor}}}"
-        );
+        let keyspace = simple_keyspace("app", factor);
         self.define(&[&[&*keyspace], statements].concat())
     }
 

@@ -130,6 +130,18 @@ pub struct Batch<'a> {
     pub timestamp: Option<i64>,
 }
 
+impl<'a> Batch<'a> {
+    /// Returns an unlogged batch that executes a prepared statement once for each list of values.
+    pub fn unlogged(
+        id: &'a [u8],
+        rows: impl Iterator<Item = Vec<Option<Vec<u8>>>>,
+        level: Consistency,
+    ) -> Self {
+        let statements = rows.map(|values| (BatchStatement::Prepared(id), values)).collect();
+        Self { kind: 1, statements, level, timestamp: None }
+    }
+}
+
 /// A statement of a BATCH request.
 #[derive(Debug, Clone, Copy)]
 pub enum BatchStatement<'a> {
@@ -450,6 +462,19 @@ impl Client {
     }
 }
 
+/// Reads all pages of a SELECT at QUORUM, each through the next of the clients.
+pub fn pages_in_turn(clients: &mut [Client], select: &str, page_rows: i32) -> Result<Vec<Rows>> {
+    let mut pages: Vec<Rows> = Vec::new();
+    while pages.last().is_none_or(|page| page.paging_state.is_some()) {
+        ensure!(pages.len() < 100_000, "the pages of {select} do not end");
+        let paging_state = pages.last().and_then(|page| page.paging_state.as_deref());
+        let ask = Ask { paging_state, ..Ask::paged(Consistency::Quorum, page_rows) };
+        let page = clients[pages.len() % clients.len()].rows_asked(select, &ask)?;
+        pages.push(page);
+    }
+    Ok(pages)
+}
+
 /// The body of an `AUTH_RESPONSE`.
 pub fn password_body(user: &str, password: &str) -> Vec<u8> {
     let mut body = Vec::new();
@@ -495,7 +520,7 @@ pub fn query_body(statement: &str, ask: &Ask<'_>) -> Vec<u8> {
 }
 
 /// The body of a BATCH.
-fn batch_body(batch: &Batch<'_>) -> Vec<u8> {
+pub fn batch_body(batch: &Batch<'_>) -> Vec<u8> {
     let length_u16 = |length: usize| u16::try_from(length).expect("tests send short batches");
     let mut body = vec![batch.kind];
     body.extend(length_u16(batch.statements.len()).to_be_bytes());
@@ -553,6 +578,14 @@ pub fn put_string(out: &mut Vec<u8>, text: &str) {
     let length = u16::try_from(text.len()).expect("tests send short strings");
     out.extend(length.to_be_bytes());
     out.extend(text.as_bytes());
+}
+
+/// Returns the statement that creates a keyspace with `SimpleStrategy`.
+pub fn simple_keyspace(name: &str, factor: usize) -> String {
+    format!(
+        "CREATE KEYSPACE {name} WITH replication = \
+         {{'class': 'SimpleStrategy', 'replication_factor': {factor}}}"
+    )
 }
 
 /// Formats a CQL blob literal.

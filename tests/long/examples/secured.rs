@@ -2,6 +2,7 @@
 
 use anyhow::{Context as _, Result, ensure};
 use harness::Cluster;
+use harness::cql::simple_keyspace;
 use harness::manual::examples;
 
 use super::Reader;
@@ -9,8 +10,7 @@ use super::Reader;
 #[test]
 fn the_examples_about_roles_run_on_a_secured_cluster() -> Result<()> {
     let cluster = Cluster::builder("examples-secured").nodes(1).secured().start()?;
-    cluster.define(&["CREATE KEYSPACE shop WITH replication = \
-         {'class': 'SimpleStrategy', 'replication_factor': 1}"])?;
+    cluster.define(&[&simple_keyspace("shop", 1)])?;
     let reader = Reader::new(&cluster)?;
     let mut output = String::new();
     for example in examples::all()?.iter().filter(|it| it.runner() == Some(examples::SECURED)) {

@@ -7,6 +7,7 @@ use anyhow::{Result, ensure};
 use harness::admin::{self, status};
 use harness::cluster::{MOVED_WITHIN, settle, settle_true};
 use harness::commands::{run_on, succeed};
+use harness::cql::simple_keyspace;
 use harness::{Advice, Cluster, Consistency, Node, wait};
 
 use super::ENDS_WITHIN;
@@ -197,10 +198,7 @@ fn replace_waits_while_a_replacement_is_not_safe() -> Result<()> {
 
     cluster.node(2).kill()?;
     let mut client = cluster.node(0).client()?;
-    client.run(
-        "CREATE KEYSPACE lone WITH replication = \
-         {'class': 'SimpleStrategy', 'replication_factor': 1}",
-    )?;
+    client.run(&simple_keyspace("lone", 1))?;
     cluster.node(2).set("node.name=db-2");
     cluster.node(2).start()?;
     wait_unready(address, "--accept-loss")?;

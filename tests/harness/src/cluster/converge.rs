@@ -134,12 +134,7 @@ pub fn wait_settled_at<'a>(nodes: impl Iterator<Item = &'a Node>, members: usize
     wait::until_ok("moves to finish", MOVED_WITHIN, || {
         for node in &nodes {
             let status = admin::api(node.address(), "status")?;
-            let (moves, known) = (&status["moves"], status["members"].as_array());
-            ensure!(moves.as_array().is_some_and(Vec::is_empty), "{}: {moves}", node.address());
-            let known = known.context("members")?;
-            ensure!(known.len() == members, "{}: {} members", node.address(), known.len());
-            let is_whole = known.iter().all(|member| member["role"] == "replica");
-            ensure!(is_whole, "{}: not all own partitions: {known:?}", node.address());
+            admin::settled_members(&status, members).context(node.address())?;
         }
         Ok(())
     })
