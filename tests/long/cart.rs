@@ -13,9 +13,10 @@ mod with_python;
 
 use std::time::Duration;
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Result, ensure};
 use driver::resolve::{self, CausalSet};
-use driver::{DeserializeRow, SerializeRow, Versions, scylla};
+use driver::{DeserializeRow, SerializeRow, scylla};
+use harness::cluster::settle;
 use harness::{Cluster, Consistency, TestRng, wait};
 use tokio::runtime::Runtime;
 
@@ -25,9 +26,6 @@ use shoppers::Shoppers;
 const NODES: usize = 5;
 const SHOPPERS: usize = 8;
 const TIME: Duration = Duration::from_secs(15);
-
-/// Maximum attempts of the final read at ALL.
-const TRIES_MAX: usize = 30;
 
 const DEFINITIONS: &[&str] = &[
     "CREATE KEYSPACE shop WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}",
@@ -55,32 +53,23 @@ fn no_item_is_lost_or_resurrected_while_nodes_are_killed_and_partitioned() -> Re
     }
     eprintln!("{}", ledger.summary());
 
-    let left = Runtime::new()?.block_on(read_all(&cluster))?;
-    let siblings = left.len();
-    let cart = left.resolve(&joined()).unwrap_or_default();
-    let wrong = ledger.check(cart.items.iter().map(String::as_str));
-    ensure!(wrong.is_empty(), "{wrong:#?}");
-    let most = ledger.siblings_max().max(siblings);
+    let most = check_cart(&cluster, &ledger)?.max(ledger.siblings_max());
     ensure!(most <= SHOPPERS, "{most} siblings of {SHOPPERS} processes");
-    ensure!(ledger.done_count() > 100, "too few operations for a meaningful test");
     cluster.finish()
 }
 
-/// Reads the cart at ALL.
-async fn read_all(cluster: &Cluster) -> Result<Versions<Cart>> {
-    let session = cluster.through_proxies().connect().await?;
+/// Checks the final cart against the ledger, and returns its number of siblings.
+fn check_cart(cluster: &Cluster, ledger: &Ledger) -> Result<usize> {
+    let runtime = Runtime::new()?;
+    let session = runtime.block_on(cluster.through_proxies().connect())?;
     let cart = session.table("shop.carts").at(Consistency::All).key(("family",));
     // The nodes need a moment to reconnect.
-    for _ in 0..TRIES_MAX {
-        match cart.read().await {
-            Err(error) if error.is_passing() => tokio::time::sleep(Duration::from_secs(1)).await,
-            outcome => return Ok(outcome?),
-        }
-    }
-    bail!("the read at ALL kept failing")
-}
-
-/// Returns the resolver that merges sibling carts.
-fn joined() -> impl resolve::Resolve<Cart> {
-    resolve::union_of(|cart: &mut Cart| &mut cart.items)
+    let left = settle("a read at ALL", || Ok(runtime.block_on(cart.read::<Cart>())?))?;
+    let siblings = left.len();
+    let cart = left.resolve(&resolve::union_of(|cart: &mut Cart| &mut cart.items));
+    let cart = cart.unwrap_or_default();
+    let wrong = ledger.check(cart.items.iter().map(String::as_str));
+    ensure!(wrong.is_empty(), "{wrong:#?}");
+    ensure!(ledger.done_count() > 100, "too few operations for a meaningful test");
+    Ok(siblings)
 }

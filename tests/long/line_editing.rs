@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use harness::cluster::wait_for_request;
-use harness::prompt::{DRAWN, GIVEN, PROMPT, QUIET, SHOP, TAKEN, ask, person, press};
-use harness::terminal::{CTRL_C, CTRL_D, CTRL_R, RIGHT, UP, plain};
+use harness::prompt::{DRAWN, GIVEN, PROMPT, QUIET, SHOP, TAKEN, ask, leave, person, press};
+use harness::terminal::{CTRL_C, CTRL_R, RIGHT, UP, plain};
 use harness::{Cluster, Terminal, place, wait};
 
 /// One node and a home directory for its shells.
@@ -29,12 +29,6 @@ impl Place {
     fn person(&self) -> Result<Terminal> {
         person(&self.host, self.home.path())
     }
-}
-
-/// Exits the shell and requires success.
-fn leave(mut shell: Terminal) -> Result<()> {
-    shell.type_in(CTRL_D)?;
-    shell.finish()
 }
 
 #[test]

@@ -2,8 +2,7 @@
 
 use anyhow::{Result, ensure};
 use harness::cluster::settle;
-use harness::prompt::{ask, person};
-use harness::terminal::CTRL_D;
+use harness::prompt::{ask, leave, person};
 use harness::{Cluster, admin, place};
 
 #[test]
@@ -39,7 +38,6 @@ fn a_fourth_node_halves_its_rack_and_the_other_racks_are_reported() -> Result<()
         assert_eq!(text.matches("of datacenter1 is too small").count(), 2, "{text}");
         ensure!(text.contains("2.0 times as much as those of r0"), "{text}");
     }
-    shell.type_in(CTRL_D)?;
-    shell.finish()?;
+    leave(shell)?;
     cluster.finish()
 }

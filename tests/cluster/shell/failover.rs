@@ -4,8 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use harness::cql::simple_keyspace;
-use harness::prompt::{ask, person};
-use harness::terminal::CTRL_D;
+use harness::prompt::{ask, leave, person};
 use harness::{Cluster, place};
 
 #[test]
@@ -44,7 +43,6 @@ fn failover_to_another_node_keeps_the_session_state() -> Result<()> {
     ensure!(seen.contains("(1 row, "), "{seen}");
     let seen = ask(&mut shell, "SHOW HOST")?;
     ensure!(seen.contains("host id") && !seen.contains(&format!("at {host}:9042")), "{seen}");
-    shell.type_in(CTRL_D)?;
-    shell.finish()?;
+    leave(shell)?;
     cluster.finish()
 }

@@ -6,8 +6,8 @@ use anyhow::{Context as _, Result, ensure};
 use harness::cluster::settle;
 use harness::commands::{starling, succeed};
 use harness::cql::simple_keyspace;
-use harness::prompt::{ask, person};
-use harness::terminal::{CTRL_D, plain};
+use harness::prompt::{ask, leave, person};
+use harness::terminal::plain;
 use harness::{Cluster, Terminal, place};
 
 fn ensure_fits(text: &str) -> Result<()> {
@@ -58,8 +58,7 @@ fn terminals_get_narrow_layouts_and_scripts_keep_theirs() -> Result<()> {
     ask(&mut shell, "TRACING OFF")?;
     let untraced = ask(&mut shell, select)?;
     ensure!(untraced.contains("(1 row, ") && !untraced.contains("Tracing session"), "{untraced}");
-    shell.type_in(CTRL_D)?;
-    shell.finish()?;
+    leave(shell)?;
 
     let whole = settle("a status with all nodes up", || succeed(&["status", "--host", &host]))?;
     ensure!(whole.contains("| store id"), "{whole}");

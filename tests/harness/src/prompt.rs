@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 
-use crate::terminal::plain;
+use crate::terminal::{CTRL_D, plain};
 use crate::{Terminal, place};
 
 /// The line editor writes this when it takes over the terminal. The prompt is useless as a marker,
@@ -45,6 +45,12 @@ pub fn ask(shell: &mut Terminal, line: &str) -> Result<String> {
     // The editor may drop keys that arrive together with Enter.
     shell.read_for(QUIET);
     press(shell, "\r")
+}
+
+/// Exits the shell with Ctrl-D, and requires success.
+pub fn leave(mut shell: Terminal) -> Result<()> {
+    shell.type_in(CTRL_D)?;
+    shell.finish()
 }
 
 /// Presses a key that ends the line, and waits like [`ask`].

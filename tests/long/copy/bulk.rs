@@ -1,7 +1,7 @@
 //! `DELETE` and `UPDATE` with `ALLOW FILTERING`, and `INSERT … SELECT`.
 
 use anyhow::{Result, ensure};
-use harness::prompt::{DRAWN, GIVEN, QUIET, ask, person};
+use harness::prompt::{DRAWN, GIVEN, QUIET, ask, leave, person};
 use harness::terminal::plain;
 use harness::tunnel::Tunnel;
 use harness::{Cluster, commands};
@@ -91,8 +91,7 @@ fn a_prompt_asks_first_and_counts_the_rows_after_ctrl_c() -> Result<()> {
         place.run(statement)?;
         assert_eq!(count()?.len(), 2_000);
     }
-    shell.type_in("\x04")?;
-    shell.finish()?;
+    leave(shell)?;
     place.finish()
 }
 

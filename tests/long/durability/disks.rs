@@ -83,7 +83,7 @@ fn a_full_disk_refuses_writes_serves_reads_and_deletes_and_takes_writes_again_wh
     fs::remove_file(&ballast)?;
     for _ in 0..REFUSALS {
         wait::until_true("writes to be accepted again", END_LIMIT, || {
-            Ok(write(&mut client, &mut next, &mut acknowledged)?)
+            write(&mut client, &mut next, &mut acknowledged)
         })?;
     }
     check(&mut client, &acknowledged)?;
@@ -111,12 +111,7 @@ fn on_a_small_disk(name: &str, disk_bytes: u64) -> Result<(Cluster, Mounted)> {
 
 /// Writes a row of the table `t`. Returns whether the write was accepted.
 fn write_again(client: &mut Client, key: i32, round: i32) -> Result<bool> {
-    let value = blob_literal(&noise(key ^ round << 16, AGAIN_BYTES));
-    match client.query(&format!("INSERT INTO app.t (k, v) VALUES ({key}, {value})"))? {
-        Reply::Void => Ok(true),
-        Reply::Refused(refusal) if refusal.message.contains(FULL) => Ok(false),
-        reply => anyhow::bail!("{reply:?}"),
-    }
+    insert(client, "t", key, &noise(key ^ round << 16, AGAIN_BYTES))
 }
 
 #[test]
@@ -279,18 +274,17 @@ fn a_sync_that_fails_ends_the_node_at_once_and_nothing_unsynced_was_acknowledged
 fn write(client: &mut Client, next: &mut i32, acknowledged: &mut Vec<i32>) -> Result<bool> {
     let number = *next;
     *next += 1;
-    let table = table_of(number);
-    let value = blob_literal(&noise(number, ROW_BYTES));
-    let insert = format!("INSERT INTO app.{table} (k, v) VALUES ({number}, {value})");
-    match client.query(&insert)? {
-        Reply::Void => {
-            acknowledged.push(number);
-            Ok(true)
-        }
-        Reply::Refused(refusal) => {
-            ensure!(refusal.code == OVERLOADED && refusal.message.contains(FULL), "{refusal:?}");
-            Ok(false)
-        }
+    let is_accepted = insert(client, table_of(number), number, &noise(number, ROW_BYTES))?;
+    acknowledged.extend(is_accepted.then_some(number));
+    Ok(is_accepted)
+}
+
+/// Returns whether the row was accepted. Only a full disk may refuse it.
+fn insert(client: &mut Client, table: &str, key: i32, value: &[u8]) -> Result<bool> {
+    let value = blob_literal(value);
+    match client.query(&format!("INSERT INTO app.{table} (k, v) VALUES ({key}, {value})"))? {
+        Reply::Void => Ok(true),
+        Reply::Refused(it) if it.code == OVERLOADED && it.message.contains(FULL) => Ok(false),
         reply => anyhow::bail!("{reply:?}"),
     }
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use harness::cluster::READY_LIMIT;
-use harness::terminal::CTRL_D;
+use harness::prompt::leave;
 use harness::{Client, Cluster, place, prompt, wait};
 
 /// Target startup time on an empty directory. A busy machine gets three times that.
@@ -85,10 +85,9 @@ fn the_prompt_is_there_at_once() -> Result<()> {
     let mut took: Vec<Duration> = (0..9)
         .map(|_| {
             let begun = wait::now();
-            let mut shell = prompt::person(&host, home.path())?;
+            let shell = prompt::person(&host, home.path())?;
             let took = begun.elapsed();
-            shell.type_in(CTRL_D)?;
-            shell.finish()?;
+            leave(shell)?;
             Ok(took)
         })
         .collect::<Result<_>>()?;
