@@ -1,23 +1,28 @@
 //! Fault injection: deliberate bugs that prove that the checkers work.
 //!
 //! Each planted bug breaks one invariant, and the simulation must find a seed that exposes it. A
-//! bug is a `plant!` statement beside the correct code, or a branch on `faults.on(Fault::X)`.
-//! Without the Cargo feature `faults` that is the constant `false`, so the compiler removes the
-//! bugs, and the `[testing]` section of the configuration does not exist. Builds with `--workspace`
-//! have the feature, because the simulation needs it. Packages and images do not.
+//! bug is a `plant!` statement beside the correct code, and nothing else can test for a fault.
+//! Without the Cargo feature `faults` no such statement runs, so the compiler removes the bugs, and
+//! the `[testing]` section of the configuration does not exist. Builds with `--workspace` have the
+//! feature, because the simulation needs it. Packages and images do not.
 
 use serde::Deserialize;
 
 /// Whether faults can be injected in this build.
 const IS_ENABLED: bool = cfg!(any(test, feature = "faults"));
 
-/// Runs `$bug` on a node that has the fault. The code is correct without this statement, so a
-/// reader can skip it.
+/// Runs `$bug` on a node that has the fault, or `any_of` an array of faults. The code is correct
+/// without this statement, so a reader can skip it.
 macro_rules! plant {
-    ($faults:expr, $fault:ident, $bug:expr) => {
-        if $faults.on($crate::faults::Fault::$fault) {
+    ($faults:expr, any_of($list:expr), $bug:expr) => {{
+        #[allow(deprecated, reason = "this is the only permitted call")]
+        let is_planted = $faults.has_any(&$list);
+        if is_planted {
             $bug;
         }
+    }};
+    ($faults:expr, $fault:ident, $bug:expr) => {
+        $crate::faults::plant!($faults, any_of([$crate::faults::Fault::$fault]), $bug)
     };
 }
 pub(crate) use plant;
@@ -398,10 +403,16 @@ impl Faults {
     /// A correct node.
     pub const NONE: Self = Self([0; WORDS]);
 
-    /// Whether the node has this fault.
+    /// Whether the node has one of these faults. A call outside `plant!` causes a warning.
+    #[deprecated = "write a `plant!` statement"]
     #[inline]
-    pub const fn on(self, fault: Fault) -> bool {
-        IS_ENABLED && self.0[fault as usize / 64] & (1 << (fault as usize % 64)) != 0
+    pub(crate) fn has_any(self, faults: &[Fault]) -> bool {
+        IS_ENABLED && faults.iter().any(|fault| self.has(*fault))
+    }
+
+    #[inline]
+    const fn has(self, fault: Fault) -> bool {
+        self.0[fault as usize / 64] & (1 << (fault as usize % 64)) != 0
     }
 
     /// The set with one fault.
@@ -416,16 +427,16 @@ impl Faults {
 
     /// Logs an error for each fault that can lose data.
     pub fn log(self) {
-        for (_, bug) in Fault::BUGS.iter().filter(|(fault, _)| self.on(*fault)) {
+        for (_, bug) in Fault::BUGS.iter().filter(|(fault, _)| self.has(*fault)) {
             tracing::error!(
                 bug,
                 "testing.planted: this node has a deliberate bug and may lose writes"
             );
         }
-        if self.on(Fault::ForgetRows) {
+        if self.has(Fault::ForgetRows) {
             tracing::error!("testing.forgets: tests can remove rows from this node's disk");
         }
-        if self.on(Fault::ForgetHints) {
+        if self.has(Fault::ForgetHints) {
             tracing::error!("testing.forget_hints: replicas will miss acknowledged writes");
         }
     }
@@ -453,7 +464,7 @@ mod tests {
     fn a_setting_turns_on_its_bug_and_no_other() {
         for (planted, name) in Fault::BUGS {
             let config: TestingConfig = toml::from_str(&format!("planted = '{name}'")).unwrap();
-            let on = Fault::BUGS.iter().filter(|(fault, _)| Faults::from(&config).on(*fault));
+            let on = Fault::BUGS.iter().filter(|(fault, _)| Faults::from(&config).has(*fault));
             assert_eq!(on.collect::<Vec<_>>(), [&(*planted, *name)]);
         }
         assert_eq!(Faults::from(&TestingConfig::default()), Faults::NONE);

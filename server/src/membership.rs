@@ -47,7 +47,7 @@ pub use self::twins::{DirectoryRefused, may_be_twin};
 use self::witness::Witness;
 use crate::clock::{Clock, Random};
 use crate::cluster::{Cluster, Phase};
-use crate::faults::Fault;
+use crate::faults::plant;
 use crate::peer::{Call, Class, PeerAnswer, PeerReply, PeerRequest, Peers, Target};
 use crate::register::{MetadataCache, Proposals, ProposeFailure};
 use crate::replica::Fence;
@@ -487,10 +487,11 @@ impl Membership {
         let asked = others.map(|peer| self.lost_time(peer, store_identity.store));
         let answers = join_all(asked).await;
         let lost = answers.iter().copied().flatten().max();
-        let faults = self.witness.faults;
+        let mut bound = lost.filter(|it| !it.is_zero());
         // The bound would hide these bugs.
-        let is_planted = faults.on(Fault::NumberWithoutRun) || faults.on(Fault::RunWithoutNumber);
-        let confirmed = if let Some(lost) = lost.filter(|it| !it.is_zero() && !is_planted) {
+        plant!(self.witness.faults, NumberWithoutRun, bound = None);
+        plant!(self.witness.faults, RunWithoutNumber, bound = None);
+        let confirmed = if let Some(lost) = bound {
             self.witness.recover_by_bound(lost).await
         } else if lost.is_some() || answers.is_empty() {
             self.commits.confirm().await.map(drop).map_err(Into::into)

@@ -14,7 +14,7 @@ use serde_json::json;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::status::AdminState;
-use crate::faults::Fault;
+use crate::faults::plant;
 use crate::store::engine::{Batch, Durability, EngineError, Family};
 use crate::upkeep::anti_entropy::RoundRefusal;
 
@@ -24,11 +24,8 @@ pub(super) fn routes(state: &AdminState) -> Router<AdminState> {
         .route("/api/repair", get(show).post(ask))
         .route("/api/repair/pairs", get(pairs))
         .route("/api/digests", get(digests));
-    if state.faults.on(Fault::ForgetRows) {
-        routes.route("/api/testing/forget", post(forget))
-    } else {
-        routes
-    }
+    plant!(state.faults, ForgetRows, return routes.route("/api/testing/forget", post(forget)));
+    routes
 }
 
 /// The query of `GET /api/repair`.

@@ -17,7 +17,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::policy::Security;
 use super::stream::sniff;
-use crate::faults::Fault;
+use crate::faults::plant;
 use crate::network::{Connection, Network, Reader, Writer};
 
 /// What the other end of an internode connection has proved.
@@ -122,8 +122,8 @@ impl Security {
 
     /// An empty node does not know the stage. It must not take its first metadata in plain text.
     fn allows_plain_peers(&self) -> bool {
-        (self.stage() == Stage::Open && self.cluster.epoch() > 0)
-            || self.faults.on(Fault::FallBackToPlain)
+        plant!(self.faults, FallBackToPlain, return true);
+        self.stage() == Stage::Open && self.cluster.epoch() > 0
     }
 
     fn revocable(

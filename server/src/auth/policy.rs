@@ -21,7 +21,7 @@ use super::stream::sniff;
 use crate::clock::Clock;
 use crate::cluster::Cluster;
 use crate::config::{ClientTlsMode, Config};
-use crate::faults::{Fault, Faults};
+use crate::faults::{Faults, plant};
 use crate::network::Connection;
 
 /// How often the secret file and the certificate are read.
@@ -204,7 +204,9 @@ impl Security {
     pub async fn follow_metadata(&self) {
         let mut epochs = self.cluster.watch_epoch();
         loop {
-            if self.stage() > Stage::Open && !self.faults.on(Fault::FallBackToPlain) {
+            let mut requires_tls = self.stage() > Stage::Open;
+            plant!(self.faults, FallBackToPlain, requires_tls = false);
+            if requires_tls {
                 self.revoked.send_if_modified(|revoked| revoked.insert(Trust::Plain));
             }
             if let Some(snapshot) = self.cluster.snapshot() {

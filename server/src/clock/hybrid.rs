@@ -16,7 +16,7 @@ use tokio::time::Instant;
 
 use super::Clock;
 use crate::durations::micros;
-use crate::faults::{Fault, Faults};
+use crate::faults::{Faults, plant};
 
 /// How far ahead of the current time a new clock bound is set, in microseconds.
 pub const LEASE_US: i64 = 4_000_000;
@@ -71,9 +71,9 @@ impl HybridClock {
     /// Returns the next write timestamp.
     pub fn tick_us(&self) -> i64 {
         let mut wall_us = self.follow_wall_clock();
-        if self.faults.on(Fault::FreezeTimestamps) {
+        plant!(self.faults, FreezeTimestamps, {
             wall_us = wall_us.min(self.bound_us.load(Ordering::Acquire));
-        }
+        });
         let next = |last_us: i64| wall_us.max(last_us.saturating_add(1));
         match self.last_us.fetch_update(Ordering::AcqRel, Ordering::Acquire, |it| Some(next(it))) {
             Ok(last_us) | Err(last_us) => next(last_us),
@@ -114,12 +114,8 @@ impl HybridClock {
         let last_us = self.last_us.load(Ordering::Acquire);
         let wall_us = self.clock.wall_us();
         let mut majority_us = majority.map_or(i64::MAX, |it| it.wall_us_at(self.clock.now()));
-        if self.faults.on(Fault::StayAhead) {
-            majority_us = i64::MAX;
-        }
-        if self.faults.on(Fault::ReturnWithoutMajority) {
-            majority_us = wall_us;
-        }
+        plant!(self.faults, StayAhead, majority_us = i64::MAX);
+        plant!(self.faults, ReturnWithoutMajority, majority_us = wall_us);
         if is_far_ahead(last_us, wall_us.max(majority_us)) {
             self.last_us.store(wall_us, Ordering::Release);
             tracing::warn!(

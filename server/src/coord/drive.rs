@@ -40,7 +40,7 @@ use super::timeouts::Timeouts;
 use super::write::drive::SharedWriteState;
 use crate::clock::{Clock, Random};
 use crate::cluster::Cluster;
-use crate::faults::{Fault, Faults};
+use crate::faults::{Faults, plant};
 use crate::peer::{
     Body, CallError, Class, OnReply, PeerAnswer, PeerReply, PeerRequest, Pool, Refusal, Target,
     encode,
@@ -181,9 +181,7 @@ impl Coordinator {
     /// A replica that has been down for longer than the hint window gets none. Instead,
     /// anti-entropy repairs its ring partitions first when it returns.
     pub(crate) fn hinted(&self, missed: &[HostId]) -> Missed {
-        if self.faults.on(Fault::ForgetHints) {
-            return Missed::new();
-        }
+        plant!(self.faults, ForgetHints, return Missed::new());
         let now = self.clock.now();
         let is_hinted = |host: &HostId| {
             let is_within = self.cluster.down_for(*host, now) < self.hint_window;

@@ -16,7 +16,7 @@ use wire::{ErrorKind, ErrorReply};
 use super::request::{Done, InFlightRequest, Outcome};
 use super::{Front, errors};
 use crate::coord::{ChangeReader, ChangesError, ChangesPage, Coordinator};
-use crate::faults::Fault;
+use crate::faults::plant;
 
 impl Front {
     /// Reads a page of events, which ends with the next position.
@@ -36,9 +36,9 @@ impl Front {
             let Err(PlanError::ChangeStream(TooLong { fitting: fitting @ 1.., .. })) = rows else {
                 break (rows?, unread);
             };
-            if self.parts.config.faults().on(Fault::SkipCutEvents) {
+            plant!(self.parts.config.faults(), SkipCutEvents, {
                 break (plan.answer(&events[..fitting], &position, is_pending)?, unread);
-            }
+            });
             // The position has passed all these events, so a shorter page needs a new read.
             plan.read.limit = fitting;
         };

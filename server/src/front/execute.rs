@@ -21,7 +21,7 @@ use super::write::ReadyWrites;
 use super::{Front, errors};
 use crate::auth::Event;
 use crate::coord::{Coordinator, RangePage, ReadError};
-use crate::faults::Fault;
+use crate::faults::plant;
 use crate::heavy::TimeSlice;
 use crate::memory::Reservation;
 use crate::register::Proposed;
@@ -107,8 +107,11 @@ impl Front {
         let of_client = |change: MetadataChange| {
             self.snapshot().map(|it| change.on_behalf_of(&context.actor, &it.value.access))
         };
+        plant!(self.parts.config.faults(), TrustCoordinator, {
+            let proposed = self.parts.proposals.propose(change, deadline).await;
+            return proposed.map_err(|failure| errors::of_proposal(&failure));
+        });
         let change = match (change, proof) {
-            (change, _) if self.parts.config.faults().on(Fault::TrustCoordinator) => change,
             (MetadataChange::Role(change), Some(proof)) => {
                 MetadataChange::WithProof { actor: context.actor.clone(), proof, change }
             }

@@ -4,7 +4,7 @@
 //! are minted under a new writer id. Votes and receipts are not, so the store stays unconfirmed.
 
 use super::Membership;
-use crate::faults::Fault;
+use crate::faults::plant;
 use crate::store::records::lone_writes::{ForgetLoneWrites, has_lone_writes};
 
 impl Membership {
@@ -16,9 +16,7 @@ impl Membership {
         if registered != Some(self.address.internode) {
             return;
         }
-        if self.witness.faults.on(Fault::KeepWriterAlone) {
-            self.commits.writer().keep();
-        }
+        plant!(self.witness.faults, KeepWriterAlone, self.commits.writer().keep());
         self.commits.writer().mint_alone();
     }
 

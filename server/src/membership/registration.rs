@@ -10,7 +10,7 @@ use schema::{Member, MetadataChange, Snapshot};
 
 use super::{DirectoryRefused, LISTEN_MAX, Membership, PROPOSE_WAIT};
 use crate::cluster::{Objection, Phase, SEEDS_PAGE};
-use crate::faults::Fault;
+use crate::faults::plant;
 use crate::register::ProposeFailure;
 
 /// The phase of a node that is about to check its entry again.
@@ -20,7 +20,7 @@ impl Membership {
     /// Updates this node's entry if it is missing or out of date in the checked `snapshot`.
     pub(super) async fn register(&self, snapshot: &Snapshot) -> Phase {
         let member = self.member();
-        let entry = snapshot.member(member.host);
+        let mut entry = snapshot.member(member.host);
         if entry == Some(&member) {
             return Phase::Member;
         }
@@ -37,7 +37,7 @@ impl Membership {
         } else {
             MetadataChange::Join(member.clone())
         };
-        let entry = entry.filter(|_| !self.witness.faults.on(Fault::JoinUnconditionally));
+        plant!(self.witness.faults, JoinUnconditionally, entry = None);
         let outcome = if let Some(entry) = entry {
             let proposal = self.proposals.propose_replacing(entry.clone(), join, deadline);
             // The seeds refuse a twin until the deadline, and its original may be down by then.

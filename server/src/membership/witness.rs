@@ -24,7 +24,7 @@ use tokio::sync::Notify;
 use crate::clock::{Clock, Random};
 use crate::cluster::Cluster;
 use crate::durations::signed_micros;
-use crate::faults::{Fault, Faults};
+use crate::faults::{Faults, plant};
 use crate::peer::{Call, Class, Hello, PeerAnswer, PeerRequest, Peers, PlaceExchange};
 use crate::replica::Fence;
 use crate::store::commit::{CommitError, CommitHandle, Mutation, WriteTxn};
@@ -91,20 +91,23 @@ impl PlaceExchange for Witness {
     }
 
     fn wait(&self) -> Wait {
-        let snapshot = self.cluster.snapshot().filter(|_| !self.faults.on(Fault::CopyIgnoresWait));
-        snapshot.map_or(Wait::FULL, |snapshot| snapshot.value.waits.of_all())
+        plant!(self.faults, CopyIgnoresWait, return Wait::FULL);
+        self.cluster.snapshot().map_or(Wait::FULL, |snapshot| snapshot.value.waits.of_all())
     }
 
     async fn check(
         &self,
-        presented: Option<PlaceReport>,
+        mut presented: Option<PlaceReport>,
         wait: Wait,
         epoch: u64,
     ) -> Option<PlaceReport> {
         let runs = self.commits.runs();
-        let is_skipped =
-            self.faults.on(Fault::CheckOnlyAtStart) && self.commits.store_identity().is_confirmed;
-        if let Some(report) = presented.filter(|_| !is_skipped)
+        plant!(self.faults, CheckOnlyAtStart, {
+            if self.commits.store_identity().is_confirmed {
+                presented = None;
+            }
+        });
+        if let Some(report) = presented
             && runs.lacks(self.engine.as_ref(), &report, self.faults)
             && let Err(error) = self.recover(&report, wait, epoch).await
         {
@@ -204,7 +207,8 @@ impl Witness {
         let is_stale =
             |member: &&Member| member.host != me && !refreshed_us.contains_key(&member.host);
         let stale: Vec<_> = snapshot.value.members.iter().filter(is_stale).collect();
-        if stale.is_empty() || self.faults.on(Fault::PurgeByOwners) {
+        plant!(self.faults, PurgeByOwners, return Ok(()));
+        if stale.is_empty() {
             return Ok(());
         }
         if let Some(down) = stale.iter().find(|member| !alive.contains(&member.host)) {
@@ -272,8 +276,8 @@ impl Witness {
         let is_superseded = lost.generation < self.report().generation;
         let is_renewed = is_superseded || !self.commits.store_identity().is_kept();
         // After a recovery, the other replicas have the same rows, so a refusal would protect none.
-        let is_exempt =
-            is_renewed && (self.fence.is_exchanged() || self.faults.on(Fault::RenewalSkipsAge));
+        let mut is_exempt = is_renewed && self.fence.is_exchanged();
+        plant!(self.faults, RenewalSkipsAge, is_exempt = is_renewed);
         let gap = runs.gap_before(lost);
         let gap_us = signed_micros(gap);
         let copied_us = runs.wall_us_at(lost.time_us.saturating_sub(gap_us));

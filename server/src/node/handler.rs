@@ -31,7 +31,7 @@ use crate::backup::Backups;
 use crate::clock::Clock;
 use crate::cluster::Cluster;
 use crate::coord::Coordinator;
-use crate::faults::{Fault, Faults};
+use crate::faults::{Faults, plant};
 use crate::front::Front;
 use crate::membership::gossip::Heartbeat;
 use crate::membership::may_be_twin;
@@ -98,19 +98,15 @@ impl Handler for PeerHandler {
         let read = match received.request {
             PeerRequest::Apply { created_us, missed, as_stand_in } => {
                 let (id, answers) = (received.id, Arc::clone(answers));
-                let early_epoch = self.faults.on(Fault::LookOnce).then(|| self.cluster.epoch());
-                self.apply(
-                    IncomingRows {
-                        body: received.body,
-                        created_us,
-                        missed,
-                        as_stand_in,
-                        cause: Cause::Write,
-                    },
-                    move |cluster, answer| {
-                        answers.put(id, early_epoch.unwrap_or_else(|| cluster.epoch()), answer);
-                    },
-                );
+                let body = received.body;
+                let rows =
+                    IncomingRows { body, created_us, missed, as_stand_in, cause: Cause::Write };
+                plant!(self.faults, LookOnce, {
+                    let early_epoch = self.cluster.epoch();
+                    self.apply(rows, move |_, answer| answers.put(id, early_epoch, answer));
+                    return HandlerStart::UnderWay;
+                });
+                self.apply(rows, move |cluster, answer| answers.put(id, cluster.epoch(), answer));
                 return HandlerStart::UnderWay;
             }
             _ => self.read_now(&received),
@@ -188,9 +184,7 @@ impl PeerHandler {
 
     /// Whether the sender is estranged or may be a twin, as far as that matters for this request.
     async fn is_outsider(&self, from: &Hello, received: &ReceivedRequest) -> bool {
-        if self.faults.on(Fault::AdmitTwin) {
-            return false;
-        }
+        plant!(self.faults, AdmitTwin, return false);
         // The probe for a twin is itself such a request, and must not cause another probe.
         if is_open_to_outsiders(&received.request) && received.epoch <= self.cluster.epoch() {
             return false;

@@ -22,7 +22,7 @@ use crate::clock::{Clock, HybridClock, LEASE_US, Random};
 use crate::cluster::{Cluster, Phase, Skews};
 use crate::config::{ByteSize, Config, Machine, MemorySizes};
 use crate::coord::{BACKGROUND_MAX, Coordinator, CoordinatorParts, ReplicaPlanCache, Timeouts};
-use crate::faults::Fault;
+use crate::faults::plant;
 use crate::front::{Front, FrontParts};
 use crate::membership::gossip::Heartbeat;
 use crate::membership::notary::Notary;
@@ -155,15 +155,16 @@ impl NodeParts {
             random: random.clone(),
             options: exchanges(&config),
         }));
-        let (proposals, queued) = Proposals::new(
+        let (mut proposals, queued) = Proposals::new(
             peers.clone(),
             Arc::clone(&metadata_cache),
             commits.clone(),
             random.clone(),
             seeds(&config)?,
         );
-        let votes_blank = |_: &_| faults.on(Fault::LetBlankSeedVote);
-        let voter = commits.store_identity().retired().filter(votes_blank);
+        plant!(faults, LetBlankSeedVote, {
+            proposals = proposals.voting_as(commits.store_identity().retired());
+        });
         let parts = Self {
             reclaimer: reclaimer(&config, &coordinator, peers.clone(), &witness),
             reports: Arc::new(Reports::new(peers.clone())),
@@ -184,7 +185,7 @@ impl NodeParts {
             coordinator,
             serial,
             anti_entropy,
-            proposals: Arc::new(proposals.voting_as(voter)),
+            proposals: Arc::new(proposals),
             phase: Arc::new(ArcSwap::from_pointee(Phase::Seeds { silent: Vec::new() })),
             handoff: Arc::default(),
             moves: Arc::default(),

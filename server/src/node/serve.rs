@@ -21,7 +21,7 @@ use super::parts::{NodeParts, advertised, block_cache_bytes};
 use crate::auth::{PendingConnections, Security};
 use crate::clock::{Clock, Random};
 use crate::config::{Config, StoreSizes};
-use crate::faults::Fault;
+use crate::faults::plant;
 use crate::front::Front;
 use crate::membership::clock_probes;
 use crate::membership::gossip::{self, GossipOptions, Heartbeat, INBOX_MAX, PeerAhead};
@@ -431,9 +431,7 @@ impl NodeParts {
 
     /// Starts the heartbeat whose gaps show a pause. Its thread ends with the node.
     fn detect_pauses(&self, jobs: &mut Jobs) -> std::io::Result<()> {
-        if self.config.faults().on(Fault::IgnorePause) {
-            return Ok(());
-        }
+        plant!(self.config.faults(), IgnorePause, return Ok(()));
         let detector = Arc::downgrade(&self.introduction.pauses);
         let intervals = std::iter::from_fn(move || Some(detector.upgrade()?.beat()));
         match self.threads {

@@ -21,7 +21,7 @@ use schema::{ClusterMetadata, EpochState, KeyspaceEntry, Snapshot, Table};
 use super::MetadataCache;
 use super::acceptor::AcceptedGeneration;
 use crate::cluster::{Objection, RefusedMetadata};
-use crate::faults::Fault;
+use crate::faults::plant;
 use crate::peer::{Call, Class, PeerAnswer, PeerRequest, Target};
 use crate::store::commit::CommitError;
 
@@ -49,9 +49,7 @@ impl MetadataCache {
 
     /// Returns whether this node may learn a chosen value that `from` has sent. Records a refusal.
     pub(super) async fn admits(&self, value: &ClusterMetadata, from: SocketAddr) -> bool {
-        if self.faults.on(Fault::AdoptAnyMetadata) {
-            return true;
-        }
+        plant!(self.faults, AdoptAnyMetadata, return true);
         let cluster = &self.peers.cluster;
         let known = cluster.snapshot().filter(|known| known.value.version() < value.version());
         let Some(known) = known else { return true };

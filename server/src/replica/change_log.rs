@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 pub use self::read::{LogAnswer, LogQuery, LogUnavailable};
 pub use self::trim::{LogStats, TrimPoint};
 use super::{Replica, WriteFailure};
-use crate::faults::Fault;
+use crate::faults::plant;
 use crate::store::change_log::LoggedRow;
 use crate::store::commit::{Mutation, WriteTxn};
 use crate::store::identity::EpochError;
@@ -43,12 +43,13 @@ pub(super) fn log_row(
 ) {
     let Some((log, snapshot)) = txn.log_of(key) else { return };
     let is_served = |token| serves_any(snapshot, txn.host(), log.table, &(token..=token));
-    let is_logged = match cause {
-        Cause::Write => is_changed || !txn.faults.on(Fault::LogOnlyChanges),
+    let mut is_logged = match cause {
+        Cause::Write => true,
         Cause::Repair => is_changed,
         Cause::Copy => is_changed && RowKey::token_of(key).is_some_and(is_served),
         Cause::Upkeep => false,
     };
+    plant!(txn.faults, LogOnlyChanges, is_logged &= is_changed);
     if is_logged {
         txn.append(log, &LoggedRow { is_repair: cause != Cause::Write, origin: None, key, value });
     }

@@ -8,9 +8,9 @@ use repair::version::{
 };
 use schema::RowKey;
 
-use crate::faults::{Fault, Faults};
+use crate::faults::{Faults, plant};
 
-/// With [`Fault::AcknowledgeUnmade`], one in this many messages is dropped.
+/// With `AcknowledgeUnmade`, one in this many messages is dropped.
 const DROP_EVERY: u32 = 1_000;
 
 /// How a replica stamps and merges: [`SafeRule`], unless a fault is on.
@@ -23,28 +23,27 @@ impl ActorRule for Rule {
         seen: MintContext<'_>,
         epochs: &mut dyn EpochSource,
     ) -> Result<Dot, CounterOverflow> {
-        if self.0.on(Fault::ReuseDot) {
-            seen.next_dot(Actor { store: seen.store, epoch: 1 })
-        } else {
-            SafeRule.mint(seen, epochs)
-        }
+        plant!(self.0, ReuseDot, return seen.next_dot(Actor { store: seen.store, epoch: 1 }));
+        SafeRule.mint(seen, epochs)
     }
 
     fn needs_fresh_epoch(&self, seen: MintContext<'_>) -> bool {
-        !self.0.on(Fault::ReuseDot) && SafeRule.needs_fresh_epoch(seen)
+        plant!(self.0, ReuseDot, return false);
+        SafeRule.needs_fresh_epoch(seen)
     }
 
     fn kept(&self, merged: Siblings) -> Siblings {
-        if self.0.on(Fault::CollapseEqual) { collapse(&merged) } else { merged }
+        plant!(self.0, CollapseEqual, return collapse(&merged));
+        merged
     }
 }
 
-/// Selects the messages that [`Fault::AcknowledgeUnmade`] drops.
+/// Selects the messages that `AcknowledgeUnmade` drops.
 pub(super) fn is_unlucky(rows: &[(Bytes, Bytes)]) -> bool {
     rows.first().is_some_and(|(_, row)| crc32fast::hash(row).is_multiple_of(DROP_EVERY))
 }
 
-/// For [`Fault::RangeTakesStatic`]: a tombstone of the static row for each range tombstone that
+/// For `RangeTakesStatic`: a tombstone of the static row for each range tombstone that
 /// covers the start of its CQL partition.
 pub(super) fn static_row_tombstones(rows: &[(Bytes, Bytes)]) -> Vec<(Bytes, Bytes)> {
     let static_row = |(key, value): &(Bytes, Bytes)| {
@@ -56,7 +55,7 @@ pub(super) fn static_row_tombstones(rows: &[(Bytes, Bytes)]) -> Vec<(Bytes, Byte
     rows.iter().filter_map(static_row).collect()
 }
 
-/// For [`Fault::VectorWithoutCells`]: removes the cells that `local` lacks from the row that was
+/// For `VectorWithoutCells`: removes the cells that `local` lacks from the row that was
 /// read.
 pub(super) fn without_found_cells(write: &mut Write, local: Option<&Siblings>) {
     let Change::Cells(cells) = &mut write.change else { return };
@@ -65,25 +64,27 @@ pub(super) fn without_found_cells(write: &mut Write, local: Option<&Siblings>) {
         .map(|found| with_versions(found, found.versions().iter().filter(is_local).cloned()));
 }
 
-/// Spoils the cells of a statement, if [`Fault::OneDotPerStatement`] or
-/// [`Fault::DeleteDropsShards`] is on.
+/// Spoils the cells of a statement, if `OneDotPerStatement` or
+/// `DeleteDropsShards` is on.
 #[inline]
 pub(super) fn with_stamp_bugs(faults: Faults, mut stamped: Stamped) -> Stamped {
     let (Some(first), row) = (stamped.dot, &stamped.row) else { return stamped };
-    if faults.on(Fault::OneDotPerStatement) {
+    plant!(faults, OneDotPerStatement, {
         let dot = |dot: Dot| if dot.actor == first.actor { dot.min(first) } else { dot };
         let versions = row.versions().iter().map(|it| Version { dot: dot(it.dot), ..it.clone() });
         stamped.row = with_versions(row, versions);
-    } else if faults.on(Fault::DeleteDropsShards) {
+        return stamped;
+    });
+    plant!(faults, DeleteDropsShards, {
         let is_reset = |version: &Version| {
             version.cell().is_some_and(|cell| matches!(cell.content, CellContent::Reset { .. }))
         };
         stamped.row = with_versions(row, row.versions().iter().filter(|it| !is_reset(it)).cloned());
-    }
+    });
     stamped
 }
 
-/// For [`Fault::DropExpiredWinner`]: returns a row without the versions that are not live.
+/// For `DropExpiredWinner`: returns a row without the versions that are not live.
 pub(super) fn only_living(row: &Siblings, now: i64) -> Siblings {
     with_versions(row, row.living(now).cloned())
 }

@@ -32,7 +32,7 @@ pub use self::build::IndexError;
 pub use self::sweep::Sweep;
 use self::walk::Walk;
 use super::{FetchFailure, Replica};
-use crate::faults::Fault;
+use crate::faults::plant;
 use crate::store::engine::{EngineError, Family, Seek, Tier};
 use crate::store::index::entry::{self, Entry};
 use crate::store::index::{GapMeter, LocalIndex, RowCheck, UnreadableRow};
@@ -139,7 +139,8 @@ impl ReplicaIndexes<'_> {
     /// Returns an index if it covers all rows of this store.
     fn built_index(&self, table_epoch: TableEpoch, id: IndexId) -> Option<Arc<LocalIndex>> {
         let index = self.replica.commits.indexes().get(table_epoch, id)?;
-        let is_built = index.unbuilt().is_none() || self.replica.faults.on(Fault::SearchHalfBuilt);
+        let mut is_built = index.unbuilt().is_none();
+        plant!(self.replica.faults, SearchHalfBuilt, is_built = true);
         (is_built && self.is_of_this_store(&index)).then_some(index)
     }
 

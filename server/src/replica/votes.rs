@@ -26,7 +26,7 @@ use tokio::sync::oneshot;
 pub(super) use self::cache::GroupCache;
 use super::faults::Rule;
 use super::{Apply, Replica, WriteFailure};
-use crate::faults::Fault;
+use crate::faults::plant;
 use crate::row_list::RowList;
 use crate::store::commit::{CommitError, Listener, Mutation, Route, WriteTxn};
 use crate::store::engine::{EngineError, Family};
@@ -148,13 +148,14 @@ impl Replica {
             }
             _ => None,
         };
-        let replaces_damage = self.has_lost_data() || self.faults.on(Fault::ForgetDamagedVotes);
+        let mut replaces_damage = self.has_lost_data();
+        plant!(self.faults, ForgetDamagedVotes, replaces_damage = true);
         let (sender, receiver) = oneshot::channel();
         let cache = self.group_cache.clone();
         let voting =
             Voting { group, cache: cache.clone(), vote, apply, is_current, replaces_damage };
-        let is_early = self.faults.on(Fault::AcceptBeforeFsync);
-        let voted = Voted { group, cache, sender: Some(sender), is_early };
+        let mut voted = Voted { group, cache, sender: Some(sender), is_early: false };
+        plant!(self.faults, AcceptBeforeFsync, voted.is_early = true);
         self.commits.submit_with_callback(Route::ORDERED, voting, voted);
         receiver.await.unwrap_or(Err(VoteFailure::Write(WriteFailure::Store)))
     }
@@ -254,7 +255,8 @@ impl<F: FnOnce(StoreId) -> bool + Send + 'static> Mutation for Voting<F> {
             None if self.replaces_damage => GroupState::default(),
             None => return Err(VoteFailure::Write(WriteFailure::Damaged)),
         };
-        let cancels = !txn.faults.on(Fault::KeepOldProposals);
+        let mut cancels = true;
+        plant!(txn.faults, KeepOldProposals, cancels = false);
         match self.vote {
             Vote::Prepare(ballot) => state.prepare(ballot)?,
             Vote::Establish(ballot) => state.admit(ballot, cancels)?,
@@ -269,12 +271,15 @@ impl<F: FnOnce(StoreId) -> bool + Send + 'static> Mutation for Voting<F> {
         }
         let state = Arc::new(state);
         if state.promised().is_some() {
-            if state.proposals().is_empty() || !txn.faults.on(Fault::KeepStaleVotes) {
-                self.cache.note_pending(self.group, &state);
-            }
             if stored.as_ref() != Some(&state) {
                 txn.put(Family::Local, self.group.key(), encode(&state));
             }
+            plant!(txn.faults, KeepStaleVotes, {
+                if !state.proposals().is_empty() {
+                    return Ok(state);
+                }
+            });
+            self.cache.note_pending(self.group, &state);
         }
         Ok(state)
     }

@@ -21,7 +21,7 @@ use schema::Snapshot;
 use super::Serial;
 use super::group::Group;
 use super::message::{Failure, GroupList};
-use crate::faults::Fault;
+use crate::faults::{Fault, plant};
 use crate::peer::{Class, PeerRequest};
 use crate::replica::GroupId;
 
@@ -75,9 +75,8 @@ impl Serial {
         snapshot: &Arc<Snapshot>,
         partitions: &[PartitionId],
     ) -> BTreeSet<u16> {
-        if self.is_skipped(Fault::CompleteWithoutTerm) {
-            return BTreeSet::new();
-        }
+        plant!(self.faults, CompleteWithoutTerm, return BTreeSet::new());
+        plant!(self.faults, any_of(HIDDEN_BUGS), return BTreeSet::new());
         let me = self.cluster.me();
         // A node completes the move for each keyspace in whose new list it is.
         let mut lists = Vec::new();
@@ -110,9 +109,8 @@ impl Serial {
         snapshot: &Arc<Snapshot>,
         settled: &mut BTreeSet<GroupId>,
     ) -> bool {
-        if self.is_skipped(Fault::AcceptWhileFenced) {
-            return true;
-        }
+        plant!(self.faults, AcceptWhileFenced, return true);
+        plant!(self.faults, any_of(HIDDEN_BUGS), return true);
         let me = self.cluster.me();
         let mut lists = BTreeSet::new();
         for entry in snapshot.keyspaces.values().filter(|entry| !entry.tables.is_empty()) {
@@ -131,11 +129,6 @@ impl Serial {
         let outcomes = self.settle(groups, &survey).await;
         settled.extend(outcomes.iter().filter(|(_, ok)| *ok).map(|(id, _)| id));
         outcomes.iter().all(|(_, ok)| *ok)
-    }
-
-    /// Fault injection: whether `bug`, or one of [`HIDDEN_BUGS`], leaves out the terms.
-    fn is_skipped(&self, bug: Fault) -> bool {
-        HIDDEN_BUGS.into_iter().chain([bug]).any(|bug| self.faults.on(bug))
     }
 
     /// Asks the live nodes of `lists` for their groups.

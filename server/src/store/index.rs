@@ -44,7 +44,7 @@ pub use self::queue::EntryQueue;
 pub use self::record::{Definition, IndexSubject, Progress, stored_ids};
 pub use self::vector_cache::VectorCache;
 use super::engine::{Batch, Engine, EngineError, Family, StoreOp};
-use crate::faults::{Fault, Faults};
+use crate::faults::{Faults, plant};
 
 /// A row whose entries would exceed either limit gets one entry that every search finds.
 const ROW_ENTRIES_MAX: usize = 4_096;
@@ -148,8 +148,11 @@ impl Indexes {
         let (mut entries, mut bytes) = (Vec::new(), 0);
         self.for_each_change(batch, |index, key, change| {
             let value = match change {
-                StoreOp::Merge(_) if faults.on(Fault::OperandsUnindexed) => return,
-                StoreOp::Put(value) | StoreOp::Merge(value) => value,
+                StoreOp::Put(value) => value,
+                StoreOp::Merge(value) => {
+                    plant!(faults, OperandsUnindexed, return);
+                    value
+                }
                 StoreOp::Delete => return,
             };
             let before = entries.len();

@@ -24,7 +24,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
 use super::engine::{Batch, Engine, EngineError, Family};
-use crate::faults::{Fault, Faults};
+use crate::faults::{Faults, plant};
 
 /// The key of the [`TrustRecord`]. Deleting it ends all trust.
 pub const TRUST: &[u8] = b"trust/1";
@@ -78,7 +78,8 @@ struct State {
 impl JournalRecords {
     /// Continues above all records, and above all numbers that the stored trust calls verified.
     pub(super) fn load(engine: &dyn Engine, faults: Faults) -> Result<Self, EngineError> {
-        let stored = TrustRecord::load(engine)?.filter(|_| !faults.on(Fault::NumbersRestart));
+        let mut stored = TrustRecord::load(engine)?;
+        plant!(faults, NumbersRestart, stored = None);
         let numbers = stored.map_or(0..0, |it| it.numbers);
         let (mut state, kept) = (State::default(), range_of(&(numbers.start..u64::MAX)));
         if let Some((key, value)) = engine.rows(Family::Journal, &kept, Order::Reverse, 1)?.pop() {
@@ -167,8 +168,8 @@ impl JournalRecords {
     }
 
     fn readable_end(&self, state: &State) -> u64 {
-        let open = state.open.first().filter(|_| !self.faults.on(Fault::ReadPastOpenBatch));
-        open.copied().unwrap_or(state.next)
+        plant!(self.faults, ReadPastOpenBatch, return state.next);
+        state.open.first().copied().unwrap_or(state.next)
     }
 }
 

@@ -23,7 +23,7 @@ use serde::{Deserialize, Serialize};
 use super::commit::WriteTxn;
 use super::engine::{Batch, Engine, EngineError, Family, Recovery};
 use super::records::{self, clock_bound};
-use crate::faults::{Fault, Faults};
+use crate::faults::{Faults, plant};
 
 const CURRENT: &str = "run/1";
 const EARLIER: &str = "runs/1";
@@ -158,11 +158,15 @@ impl Runs {
 
     /// Whether the store has all writes up to `place`.
     pub fn has(&self, engine: &dyn Engine, place: RunPosition, faults: Faults) -> bool {
-        if place.run == self.current.lock().run.id || faults.on(Fault::NumberWithoutRun) {
+        plant!(faults, NumberWithoutRun, return place.sequence <= engine.sequence());
+        if place.run == self.current.lock().run.id {
             return place.sequence <= engine.sequence();
         }
         match self.earlier.listed.iter().rfind(|(run, _)| run.id == place.run) {
-            Some((_, last)) => place.sequence <= *last || faults.on(Fault::RunWithoutNumber),
+            Some((_, last)) => {
+                plant!(faults, RunWithoutNumber, return true);
+                place.sequence <= *last
+            }
             None => Some(place.sequence) <= self.earlier.forgotten,
         }
     }

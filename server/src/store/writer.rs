@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use super::engine::{Engine, EngineError};
 use super::identity::StoreIdentity;
-use crate::faults::{Fault, Faults};
+use crate::faults::{Faults, plant};
 use stop_record::StopRecord;
 
 /// The distance between the writer ids of one process. It is odd, so they never repeat.
@@ -73,12 +73,12 @@ impl Writer {
 
     /// Injects the faults that concern a start.
     pub(super) fn with_faults(mut self, faults: Faults) -> Self {
-        if faults.on(Fault::KeepWriterUnasked) {
-            self.keep();
-        }
-        if faults.on(Fault::KeepWriterAfterCrash) && self.unredeemed.is_none() {
-            self.id = self.store.writer_id(0);
-        }
+        plant!(faults, KeepWriterUnasked, self.keep());
+        plant!(faults, KeepWriterAfterCrash, {
+            if self.unredeemed.is_none() {
+                self.id = self.store.writer_id(0);
+            }
+        });
         self
     }
 

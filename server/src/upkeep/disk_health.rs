@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::cluster::Cluster;
-use crate::faults::{Fault, Faults};
+use crate::faults::{Faults, plant};
 use crate::replica::Replica;
 
 /// The time between two samples.
@@ -31,7 +31,7 @@ pub async fn watch(replica: Arc<Replica>, cluster: Arc<Cluster>, faults: Faults)
     loop {
         let unfinished = replica.commits().unfinished();
         let mut is_stalled = unfinished.start < ends[0];
-        is_stalled &= !faults.on(Fault::IgnoreStall);
+        plant!(faults, IgnoreStall, is_stalled = false);
         ends[0] = unfinished.end;
         ends.rotate_left(1);
         let is_full = replica.engine().room().is_err();

@@ -45,7 +45,7 @@ pub use self::waits::{Wait, Waiting, waits};
 use crate::clock::{Clock, Random};
 use crate::cluster::Cluster;
 use crate::counter::Counter;
-use crate::faults::{Fault, Faults};
+use crate::faults::{Faults, plant};
 use crate::peer::Peers;
 use crate::register::Proposals;
 use crate::replica::Replica;
@@ -269,9 +269,9 @@ impl Moves {
         *lacking = found_lacking;
         let copied = open.keys().filter_map(|number| snapshot.ring.partitions().numbered(*number));
         let copied: Vec<_> = copied.collect();
-        if !self.has_move_fault() {
-            self.streaming.introduce(snapshot, &copied).await;
-        }
+        let mut introduced = copied.as_slice();
+        plant!(self.faults, any_of(faults::SKIPPING_SOURCES), introduced = &[]);
+        self.streaming.introduce(snapshot, introduced).await;
         let unsettled = self.serial.settle_moves(snapshot, &copied).await;
         open.retain(|number, _| !unsettled.contains(number));
         let no_term = "cannot reach enough replicas to take over the conditional statements";
@@ -280,9 +280,7 @@ impl Moves {
         if open.is_empty() {
             return false;
         }
-        if self.faults.on(Fault::KeepReports) {
-            self.past_reports.lock().extend(open.keys());
-        }
+        plant!(self.faults, KeepReports, self.past_reports.lock().extend(open.keys()));
         // The repair history applies only to the ring partitions that this node held before.
         if let Err(error) = self.streaming.forget_exchanges().await {
             tracing::warn!(%error, "could not forget the times of earlier repairs, will retry");
@@ -398,9 +396,9 @@ impl Moves {
         let mut asked = Sources::default();
         let mut copied: Vec<u16> = Vec::new();
         for partition in partitions {
-            if let Some(source) = inputs.copy_sources(*partition) {
+            if let Some(mut source) = inputs.copy_sources(*partition) {
                 copied.push(partition.number());
-                let source = if self.faults.on(Fault::MoveAtOnce) { Vec::new() } else { source };
+                plant!(self.faults, MoveAtOnce, source.clear());
                 asked.add(partition.number(), source);
             }
         }

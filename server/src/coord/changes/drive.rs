@@ -22,7 +22,7 @@ use crate::coord::Coordinator;
 use crate::coord::drive::allowance::Reading;
 use crate::coord::error::ReadError;
 use crate::coord::timeouts::WRITE_TIMEOUTS_MAX;
-use crate::faults::Fault;
+use crate::faults::plant;
 use crate::peer::{Body, Class, PeerAnswer, PeerRequest, Refusal, Target, encode};
 use crate::replica::{LogAnswer, LogQuery};
 
@@ -110,8 +110,9 @@ impl ChangeReader<'_> {
         let Some(position) = &read.position else {
             return self.take_position(stream, log).await;
         };
-        if logs.may_have_lost(log, position) && !self.coordinator.faults.on(Fault::LossesNotCounted)
-        {
+        let mut may_have_lost = logs.may_have_lost(log, position);
+        plant!(self.coordinator.faults, LossesNotCounted, may_have_lost = false);
+        if may_have_lost {
             return Err(ChangesError::LogsLost);
         }
         let are_losses_old = self.are_losses_old(logs.last_change());
@@ -167,11 +168,7 @@ impl ChangeReader<'_> {
 
     fn begin_stream_read<'a>(&self, read: &'a LogRead, snapshot: &'a Snapshot) -> StreamRead<'a> {
         let alive = self.coordinator.cluster.alive();
-        let is_skipped = |member: &&Member| {
-            self.coordinator.faults.on(Fault::AskReplicasOnly)
-                && !replicates(snapshot, read, member.host)
-        };
-        let members = snapshot.value.logging_members().filter(|it| !is_skipped(it));
+        let members = snapshot.value.logging_members();
         // Behind a cut link, a live member would make every page wait for its timeout.
         let is_reachable =
             |host| alive.contains(&host) && self.coordinator.cluster.relay_to(host).is_none();
@@ -179,8 +176,12 @@ impl ChangeReader<'_> {
         let now = self.coordinator.clock.now();
         slow.retain(|_, until| now < *until);
         let is_slow = |host| read.position.is_some() && slow.contains_key(&host);
-        let (asked, unread): (Vec<_>, Vec<_>) =
+        let (mut asked, mut unread): (Vec<_>, Vec<_>) =
             members.partition(|it| is_reachable(it.host) && !is_slow(it.host));
+        plant!(self.coordinator.faults, AskReplicasOnly, {
+            asked.retain(|it| replicates(snapshot, read, it.host));
+            unread.retain(|it| replicates(snapshot, read, it.host));
+        });
         StreamRead { read, snapshot, asked, unread: unread.iter().map(|it| it.host).collect() }
     }
 
@@ -225,17 +226,18 @@ impl ChangeReader<'_> {
         let cursors = || position.iter().flat_map(|it| &it.cursors);
         let exact = cursors().filter(|(_, cursor)| matches!(cursor, Cursor::After { .. }));
         let passed: BTreeMap<_, _> = exact.map(|(store, it)| (*store, it.number())).collect();
-        let latest =
-            passed.values().max().filter(|_| self.coordinator.faults.on(Fault::OneTimeAsPosition));
         // Replicas log writes in slightly different orders, so a page needs some entries beyond it.
         let entries_max = read.limit + read.limit / 4 + 64;
         let deadline = self.coordinator.clock.now() + self.coordinator.timeouts.read / 3;
         let answers = stream.asked.iter().map(|member| {
-            let cursor = position.map(|it| it.cursor(member.store).clone());
+            let mut cursor = position.map(|it| it.cursor(member.store).clone());
+            plant!(self.coordinator.faults, OneTimeAsPosition, {
+                cursor = passed.values().max().map(|number| Cursor::after(*number)).or(cursor);
+            });
             let query = LogQuery {
                 log: read.log,
                 store: member.store,
-                cursor: latest.map(|number| Cursor::after(*number)).or(cursor),
+                cursor,
                 passed: passed.clone(),
                 tokens: (read.tokens.start().value(), read.tokens.end().value()),
                 entries_max,

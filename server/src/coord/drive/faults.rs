@@ -7,7 +7,7 @@ use schema::{PartitionWrite, ReplicaMutation};
 use super::Coordinator;
 use crate::coord::placement::drive::replica_plan::ReplicaPlan;
 use crate::coord::read::{ReadOp, ReadStep, ReadSteps};
-use crate::faults::Fault;
+use crate::faults::plant;
 
 /// Returns the plan's tally as if the new replicas of a moving ring partition had acknowledged.
 pub(in crate::coord) fn tally_of_old_list(plan: &ReplicaPlan) -> Tally {
@@ -17,11 +17,11 @@ pub(in crate::coord) fn tally_of_old_list(plan: &ReplicaPlan) -> Tally {
 }
 
 impl Coordinator {
-    /// With [`Fault::CoverStatic`], a static column change that accompanies a row change replaces
-    /// all siblings. With [`Fault::SkipReadFirst`], a write to a merge table reads nothing. With
-    /// [`Fault::OrderByArrival`], it has no origin.
+    /// With `CoverStatic`, a static column change that accompanies a row change replaces
+    /// all siblings. With `SkipReadFirst`, a write to a merge table reads nothing. With
+    /// `OrderByArrival`, it has no origin.
     pub(in crate::coord) fn inject_into_write(&self, write: &mut PartitionWrite) {
-        if self.faults.on(Fault::OrderByArrival) {
+        plant!(self.faults, OrderByArrival, {
             for change in &mut write.changes {
                 if let ReplicaMutation::Versioned { write, .. } = &mut change.change
                     && let Change::Cells(cells) = &mut write.change
@@ -29,19 +29,20 @@ impl Coordinator {
                     cells.origin = None;
                 }
             }
-        }
-        if self.faults.on(Fault::SkipReadFirst) {
+        });
+        plant!(self.faults, SkipReadFirst, {
             for change in &mut write.changes {
                 change.reads_first &= !change.table.conflict.is_merge();
             }
-        }
-        if self.faults.on(Fault::CoverStatic) && write.changes.len() >= 2 {
+        });
+        plant!(self.faults, CoverStatic, {
+            let has_other_change = write.changes.len() >= 2;
             for change in &mut write.changes {
                 if let ReplicaMutation::Versioned { key, .. } = &change.change {
-                    change.reads_first |= key.is_static();
+                    change.reads_first |= has_other_change && key.is_static();
                 }
             }
-        }
+        });
     }
 }
 

@@ -39,7 +39,7 @@ use crate::coord::placement::drive::replica_plan::{ReplicaPlan, keyspace_of};
 use crate::coord::placement::latency::Kind;
 use crate::coord::read::drive::encoded;
 use crate::coord::read::gather::{Hosts, ReplicaSelector};
-use crate::faults::Fault;
+use crate::faults::plant;
 use crate::replica::{EncodedPage, ReplicaPage};
 
 /// A scan returns a partial page after half of the read timeout.
@@ -321,9 +321,7 @@ impl Coordinator {
         let mut answers = PageResponses::default();
         loop {
             if gather.is_met() {
-                if self.faults.on(Fault::TrustOneReplica) {
-                    answers.trust_abridged();
-                }
+                plant!(self.faults, TrustOneReplica, answers.trust_abridged());
                 let different = gather.on_different(answers.take_different());
                 if different.is_empty() {
                     return Ok((answers, gather));

@@ -33,7 +33,7 @@ use crate::coord::search::{
     Requests, SearchOp, Selection, key_quota, merge, view_quota, with_static_row,
 };
 use crate::coord::{Coordinator, Slices, SlicesRead};
-use crate::faults::Fault;
+use crate::faults::plant;
 use crate::replica::{Candidates, LocalSearch, SearchQuery};
 
 /// The maximum number of candidates that one round reads.
@@ -147,11 +147,11 @@ impl Coordinator {
         deadline: Instant,
     ) -> Result<MergedPage, ReadError> {
         self.note(|| format!("Reading {} ranges that the index has found", selection.ranges.len()));
-        let trusts = self.faults.on(Fault::TrustCandidates);
-        let read = &RangeRead {
-            level: if trusts { Consistency::One } else { read.level },
-            ..read.clone()
-        };
+        plant!(self.faults, TrustCandidates, {
+            let read = &RangeRead { level: Consistency::One, ..read.clone() };
+            let attempt = || self.read_selection(read, selection, deadline);
+            return self.with_restarts(deadline, attempt).await;
+        });
         self.with_restarts(deadline, || self.read_selection(read, selection, deadline)).await
     }
 
@@ -215,11 +215,13 @@ impl Coordinator {
         let of_stand_ins = of_stand_ins.into_iter().filter(|found| found.is_some() || !is_view);
         for found in of_replicas?.into_iter().chain(of_stand_ins) {
             let Some(found) = found else { return Ok(None) };
-            let highest = all.frontier.clone().max(found.frontier.clone());
-            merge(&mut all, found, query.order());
-            if self.faults.on(Fault::IgnoreFrontier) {
+            plant!(self.faults, IgnoreFrontier, {
+                let highest = all.frontier.clone().max(found.frontier.clone());
+                merge(&mut all, found, query.order());
                 all.frontier = highest;
-            }
+                continue;
+            });
+            merge(&mut all, found, query.order());
         }
         Ok(Some(all))
     }
@@ -239,8 +241,8 @@ impl Coordinator {
         let column = table.index(query.index()).and_then(|index| table.indexed_column(index));
         let is_static = column.is_some_and(|column| column.kind == ColumnKind::Static);
         let range = if is_static { with_static_row(&read.range) } else { read.range.clone() };
-        let level =
-            if self.faults.on(Fault::SearchOneReplica) { Consistency::One } else { read.level };
+        let mut level = read.level;
+        plant!(self.faults, SearchOneReplica, level = Consistency::One);
         let mut placed = PlacedSearch { read, query, keys_max, segments: Vec::new() };
         for segment in
             cut(table_epoch(read), &snapshot.ring, &keyspace.placement, &read.tokens, &range)
@@ -253,8 +255,10 @@ impl Coordinator {
                 {
                     return Ok((placed, Some(segment.range.start().clone())));
                 }
-                Err(_) if self.faults.on(Fault::SkipUnavailableSegment) => {}
-                Err(error) => return Err(error.into()),
+                Err(error) => {
+                    plant!(self.faults, SkipUnavailableSegment, continue);
+                    return Err(error.into());
+                }
             }
         }
         Ok((placed, None))

@@ -11,7 +11,7 @@ use schema::{KeyRange, Order, RowCopy};
 
 use super::Selection;
 use crate::coord::range::page::MergedPage;
-use crate::faults::{Fault, Faults};
+use crate::faults::{Faults, plant};
 use crate::replica::CANDIDATE_BYTES_MAX;
 
 /// The candidates of one round, and the view's rows that they have given so far.
@@ -75,9 +75,11 @@ impl ViewRound {
         rows: impl Iterator<Item = (Bytes, RowCopy)>,
         resume_after: Option<Bytes>,
     ) {
-        let keeps_all = self.faults.on(Fault::KeepOutsideRound);
-        self.rows.extend(rows.filter(|(key, _)| keeps_all || self.range.contains(key)));
-        let resume_after = resume_after.filter(|_| !self.faults.on(Fault::ShortReadKeepsFrontier));
+        self.rows.extend(rows.filter(|(key, _)| {
+            plant!(self.faults, KeepOutsideRound, return true);
+            self.range.contains(key)
+        }));
+        plant!(self.faults, ShortReadKeepsFrontier, return self.offered.clear());
         let Some(last) = resume_after else { return self.offered.clear() };
         self.unread = self.unread.after(&last);
         let (all, unread) = (self.offered.len(), self.unread_keys().count());

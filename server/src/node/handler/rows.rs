@@ -15,7 +15,7 @@ use types::Consistency;
 
 use super::{Outcome, PeerHandler, refusal};
 use crate::cluster::Cluster;
-use crate::faults::Fault;
+use crate::faults::plant;
 use crate::memory::Permit;
 use crate::node::table_epoch::current_table;
 use crate::peer::{Body, Class, PeerAnswer, Refusal, RelayRole, RelayedApply, RowList};
@@ -179,9 +179,10 @@ impl PeerHandler {
         created_us: i64,
         keys: impl Iterator<Item = impl AsRef<[u8]>>,
     ) -> Result<(), Refusal> {
-        let keys = keys.filter(|_| !self.faults.on(Fault::RowsIgnoreWait));
         let now_us = self.clock.wall_us();
-        let is_old = self.cluster.wait_of_keys(keys).is_stale(created_us, now_us, self.age_max);
+        let mut wait = self.cluster.wait_of_keys(keys);
+        plant!(self.faults, RowsIgnoreWait, wait = schema::Wait::FULL);
+        let is_old = wait.is_stale(created_us, now_us, self.age_max);
         let age_us = now_us.saturating_sub(created_us);
         if is_old { Err(Refusal::Stale { age_us }) } else { Ok(()) }
     }

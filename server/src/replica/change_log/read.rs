@@ -13,7 +13,7 @@ use ring::{RunPosition, StoreId};
 use schema::{LogId, RowKey};
 use serde::{Deserialize, Serialize};
 
-use crate::faults::Fault;
+use crate::faults::plant;
 use crate::replica::{FetchFailure, Reader, Replica};
 use crate::store::change_log::{LocalLogId, StoredEntry};
 use crate::store::engine::Family;
@@ -120,16 +120,16 @@ impl Replica {
 
 impl Reader<'_> {
     fn log_page(&self, query: &LogQuery) -> Result<LogAnswer, FetchFailure> {
-        let (logs, faults) = (self.replica.commits.logs(), self.replica.faults);
+        let logs = self.replica.commits.logs();
         let id = LocalLogId::new(query.log, query.store);
         let (last, now_us, trimmed) = (logs.last(), logs.now_us(), logs.head(id).trimmed);
         let cursor = query.cursor.as_ref().unwrap_or(const { &Cursor::START });
+        let mut is_rolled_back = matches!(*cursor, Cursor::After { number, .. } if number > last);
+        plant!(self.replica.faults, OneTimeAsPosition, is_rolled_back = false);
+        if is_rolled_back {
+            return Ok(LogAnswer::RolledBack);
+        }
         let (needed, after) = match *cursor {
-            Cursor::After { number, .. }
-                if number > last && !faults.on(Fault::OneTimeAsPosition) =>
-            {
-                return Ok(LogAnswer::RolledBack);
-            }
             Cursor::After { number, .. } => (number, number),
             Cursor::Since(taken_us) => {
                 let taken_us = taken_us.saturating_sub(query.now_us.saturating_sub(now_us));
@@ -154,7 +154,9 @@ impl Reader<'_> {
             return Err(self.replica.counters.damaged(&entry.key, &"a logged row is damaged"));
         }
         // Entries may have been removed during the scan.
-        if logs.head(id).trimmed > needed && !faults.on(Fault::TrimSilently) {
+        let mut is_trimmed = logs.head(id).trimmed > needed;
+        plant!(self.replica.faults, TrimSilently, is_trimmed = false);
+        if is_trimmed {
             return Ok(LogAnswer::Trimmed);
         }
         let place = Some(self.replica.place_report().place);

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use schema::{IndexId, KeyRange, Order, Snapshot, Table};
 
 use super::ReplicaIndexes;
-use crate::faults::Fault;
+use crate::faults::plant;
 use crate::replica::{FILE_BYTES_MIN, yield_between_rows};
 use crate::store::commit::{BuildIndex, CommitError, CreateIndex, DropIndex, IngestEntries};
 use crate::store::engine::{Engine, EngineError, Family, SortedFile};
@@ -92,24 +92,19 @@ impl ReplicaIndexes<'_> {
         let Some(index) = LocalIndex::new(definition, progress.clone()).map(Arc::new) else {
             return Ok(());
         };
-        let early = index.unbuilt().filter(|_| self.replica.faults.on(Fault::BuildFirst));
-        let early = match early {
-            Some(rest) => Some(self.index_piece(&index, rest).await?),
-            None => None,
-        };
-        if early.is_some() {
-            tokio::time::sleep(Duration::from_millis(200)).await;
-        }
+        let create = CreateIndex(Arc::clone(&index), progress);
+        plant!(self.replica.faults, BuildFirst, {
+            if let Some(rest) = index.unbuilt() {
+                let piece = self.index_piece(&index, rest).await?;
+                tokio::time::sleep(Duration::from_millis(200)).await;
+                self.replica.commits.commit(create).await.inspect_err(|_| index.retire())?;
+                return self.store_piece(piece).await;
+            }
+        });
+        let created = self.replica.commits.commit(create).await;
+        plant!(self.replica.faults, KeepFailedIndex, return Ok(created?));
         // After a failure the commit loop may know the index, although its record is not stored.
-        let created = self.replica.commits.commit(CreateIndex(Arc::clone(&index), progress)).await;
-        if created.is_err() && !self.replica.faults.on(Fault::KeepFailedIndex) {
-            index.retire();
-        }
-        created?;
-        match early {
-            Some(piece) => self.store_piece(piece).await,
-            None => Ok(()),
-        }
+        Ok(created.inspect_err(|_| index.retire())?)
     }
 
     async fn index_piece(

@@ -16,7 +16,7 @@ use schema::{KeyRange, NearestSearch, Order, Similarity};
 use super::vectors::vector_reader;
 use super::{CANDIDATE_BYTES_MAX, Candidates, ReplicaIndexes};
 use crate::clock::Stopwatch;
-use crate::faults::Fault;
+use crate::faults::plant;
 use crate::replica::FetchFailure;
 use crate::store::engine::Tier;
 use crate::store::index::LocalIndex;
@@ -79,9 +79,10 @@ impl ReplicaIndexes<'_> {
         // The commit loop does not report changes to a cache that was discarded meanwhile.
         let is_current = index.vectors.load().as_ref().is_some_and(|it| Arc::ptr_eq(it, &cache));
         let Some(changes) = changes.filter(|_| is_current) else { return Ok(false) };
-        if !self.replica.faults.on(Fault::SkipUnlinked) {
-            cache.search_unlinked(query, |score, key| ranking.offer(score, key));
-        }
+        cache.search_unlinked(query, |score, key| {
+            plant!(self.replica.faults, SkipUnlinked, return);
+            ranking.offer(score, key);
+        });
         // One more vector than is kept gives the next score.
         if cache.search_graph(query, keys_max + 1, |score, key| ranking.offer(score, key)).is_err()
         {

@@ -17,7 +17,7 @@ use repair::cells::{Kind, kind_of};
 use schema::{KeyRange, Order, RowKey};
 
 use super::page::PAGE_BYTES_MAX;
-use crate::faults::Fault;
+use crate::faults::plant;
 use crate::replica::{DiskPool, FetchFailure, Replica};
 use crate::row_list::RowList;
 use crate::store::cache::range_index::{IndexedSnapshot, RangeIndex};
@@ -186,16 +186,17 @@ impl Reader<'_> {
             ReadSource::Latest => self.replica.engine.get_in(self.tier, Family::Rows, key),
             ReadSource::Snapshot(snapshot) => snapshot.rows.get(key),
         };
+        plant!(self.replica.faults, MissMeansAbsent, {
+            if matches!(found, Err(EngineError::NotCached)) {
+                return Ok(None);
+            }
+        });
+        plant!(self.replica.faults, LargeMeansAbsent, {
+            if matches!(&found, Ok(Some(value)) if value.len() > self.bytes_max.get()) {
+                return Ok(None);
+            }
+        });
         match found {
-            Err(EngineError::NotCached) if self.replica.faults.on(Fault::MissMeansAbsent) => {
-                Ok(None)
-            }
-            Ok(Some(value))
-                if value.len() > self.bytes_max.get()
-                    && self.replica.faults.on(Fault::LargeMeansAbsent) =>
-            {
-                Ok(None)
-            }
             Ok(found) => self.count(found.as_ref().map_or(0, Bytes::len)).map(|()| found),
             Err(error) => Err(self.failed(key, &error)),
         }

@@ -9,7 +9,7 @@ use repair::expiry::{ExpiryRules, drop_expired};
 use schema::Table;
 
 use super::rewrite::{Rule, Shrunk};
-use crate::faults::Fault;
+use crate::faults::plant;
 use crate::replica::Replica;
 use crate::store::commit::CommitError;
 
@@ -34,13 +34,9 @@ impl Replica {
         now: i64,
         dropped: &[u32],
     ) -> Result<(), CommitError> {
-        let rule: Rule<Expired> = if self.faults.on(Fault::ForgetExpired) {
-            without_markers
-        } else if self.faults.on(Fault::DropExpiredWinner) {
-            without_dead_cells
-        } else {
-            without_expired
-        };
+        let mut rule: Rule<Expired> = without_expired;
+        plant!(self.faults, ForgetExpired, rule = without_markers);
+        plant!(self.faults, DropExpiredWinner, rule = without_dead_cells);
         let expired: Expired = (now, dropped.into());
         let rows: Vec<_> = keys.into_iter().map(|key| (key, expired.clone())).collect();
         let dropped = self.rewrite(&rows, rule, true).await?;
@@ -54,14 +50,14 @@ fn without_expired(_: &[u8], value: &Bytes, (now, dropped): &Expired) -> Option<
     Some(Shrunk { count: value.len().saturating_sub(rest.len()), value: Some(rest) })
 }
 
-/// For [`Fault::ForgetExpired`]: also removes the null cells.
+/// For `ForgetExpired`: also removes the null cells.
 fn without_markers(_: &[u8], value: &Bytes, (now, dropped): &Expired) -> Option<Shrunk> {
     let mut row = repair::cells::Row::decode(&drop_expired(value, *now, dropped)?.into()).ok()?;
     let count = row.purge_cells(&row.null_cells()?);
     Some(Shrunk { value: Some(row.encode()), count })
 }
 
-/// For [`Fault::DropExpiredWinner`].
+/// For `DropExpiredWinner`.
 fn without_dead_cells(_: &[u8], value: &Bytes, (now, _): &Expired) -> Option<Shrunk> {
     let row =
         crate::replica::faults::only_living(&repair::version::Siblings::decode(value).ok()?, *now);

@@ -20,7 +20,7 @@ use schema::{KeyRange, Order, TableEpoch};
 use serde::{Deserialize, Serialize};
 
 use super::rewrite::{REST, Shrunk};
-use crate::faults::Fault;
+use crate::faults::plant;
 use crate::replica::{Replica, ReplicaCounters};
 use crate::row_list::chunked;
 use crate::store::commit::{CommitError, Mutation, PurgeStretches, WriteTxn, has_stretch};
@@ -98,7 +98,8 @@ impl Replica {
                 };
             };
             let is_stored = has_stretch(self.engine.as_ref(), stretch, check)?;
-            if is_stored && (is_dead || self.faults.on(Fault::PurgeByOneClock)) {
+            plant!(self.faults, PurgeByOneClock, is_dead = true);
+            if is_stored && is_dead {
                 found.insert(stretch.digest);
             }
             tokio::task::yield_now().await;
@@ -140,7 +141,8 @@ impl Replica {
         let mut found = BTreeSet::new();
         let keep = |index: usize, value: &Bytes| {
             let (key, digest) = &wanted[index];
-            let is_dead = is_removed(value, now) || self.faults.on(Fault::PurgeByOneClock);
+            let mut is_dead = is_removed(value, now);
+            plant!(self.faults, PurgeByOneClock, is_dead = true);
             found.extend((is_dead && Digest::of_row(key, value) == *digest).then_some(*digest));
         };
         self.visit_rows(wanted, keep).await?;

@@ -19,7 +19,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use arc_swap::{ArcSwap, ArcSwapOption};
 use ring::{HostId, StoreId};
 
-use crate::faults::{Fault, Faults};
+use crate::faults::{Faults, plant};
 use crate::store::commit::{CommitError, CommitHandle};
 use crate::store::engine::{Engine, EngineError};
 use crate::store::records::recovered::{NoteRecovered, recovered_store};
@@ -49,9 +49,11 @@ impl Fence {
     /// Applies the planted bug that fences a new node.
     #[must_use]
     pub fn with_faults(self, faults: Faults) -> Self {
-        if faults.on(Fault::FenceNewNode) && self.commits.store_identity().is_of_new_node() {
-            self.exchanged.store(None);
-        }
+        plant!(faults, FenceNewNode, {
+            if self.commits.store_identity().is_of_new_node() {
+                self.exchanged.store(None);
+            }
+        });
         self
     }
 

@@ -14,7 +14,7 @@ use ring::HostId;
 use schema::{KeyRange, Order};
 use smallvec::SmallVec;
 
-use crate::faults::{Fault, Faults};
+use crate::faults::{Faults, plant};
 use crate::replica::{FetchFailure, Replica, ReplicaCounters};
 use crate::store::commit::{CommitError, Mutation, WriteTxn};
 use crate::store::engine::{Engine, EngineError, Family};
@@ -99,13 +99,13 @@ impl Mutation for DeleteDelivered {
         let Self { delivered, counters, faults } = self;
         let mut forgotten = 0;
         for DeliveredHint { hint, hint_value, row, held } in delivered {
-            if faults.on(Fault::DeleteHintUncompared) {
+            plant!(faults, DeleteHintUncompared, {
                 if held.is_some() {
                     txn.delete(Family::Rows, row);
                 }
                 txn.delete(Family::Hints, hint);
                 continue;
-            }
+            });
             let damaged = |key: &[u8], error| counters.damaged(key, &error);
             let forgets_row = match held {
                 Some(held) => {

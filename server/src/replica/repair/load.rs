@@ -11,7 +11,7 @@ use repair::compare::Span;
 use repair::journal::{Changes, hash_of};
 use schema::{KeyRange, Order, RowKey, TableEpoch};
 
-use crate::faults::Fault;
+use crate::faults::plant;
 use crate::replica::bulk::yield_between_rows;
 use crate::replica::{IncomingRow, Replica, WriteFailure};
 use crate::row_list::RowList;
@@ -64,7 +64,8 @@ impl Replica {
             return Ok(false);
         }
         let (engine, pages) = (Arc::clone(&self.engine), pages.to_vec());
-        let skipped = self.faults.on(Fault::IngestShortFile).into();
+        let mut skipped = 0;
+        plant!(self.faults, IngestShortFile, skipped = 1);
         let prepared = self.run_long(move || prepare(engine.as_ref(), &pages, skipped)).await;
         let Some((ingest, garbage)) = prepared.flatten() else { return Ok(false) };
         let is_ingested = self.commits.commit(ingest).await?.unwrap_or_else(|error| {

@@ -18,7 +18,7 @@ use repair::is_sound;
 use repair::version::{ActorRule, SafeRule};
 use schema::RowKey;
 
-use crate::faults::Fault;
+use crate::faults::plant;
 use crate::replica::bulk::{MERGE_COST, yield_between_rows};
 use crate::replica::change_log::log_row;
 use crate::replica::{
@@ -120,9 +120,10 @@ impl<R: ActorRule + Send + 'static> Mutation for RepairRows<R> {
                     value.insert(cells::merge_encoded(Some(value.get()), [&operand[..]]).into());
                 }
                 Entry::Vacant(place) => {
-                    match value_to_put(txn, place.key(), &operand, &counters)? {
+                    let mut value = value_to_put(txn, place.key(), &operand, &counters)?;
+                    plant!(txn.faults, OverwriteCells, value = value.or(Some(operand.clone())));
+                    match value {
                         Some(value) => drop(place.insert(value)),
-                        None if txn.faults.on(Fault::OverwriteCells) => drop(place.insert(operand)),
                         None => merged.push(IncomingRow::Cells {
                             key: place.into_key(),
                             operand,
@@ -192,9 +193,7 @@ impl Replica {
         });
         let mut rows: Vec<_> = rows.collect();
         let piece_rows = self.piece_rows(MERGE_COST);
-        if self.faults.on(Fault::SkipLastPiece) {
-            rows.truncate(rows.len() - rows.len() % piece_rows);
-        }
+        plant!(self.faults, SkipLastPiece, rows.truncate(rows.len() - rows.len() % piece_rows));
         let mut rest = rows.into_iter();
         while rest.len() > 0 {
             let (rows, counters) =

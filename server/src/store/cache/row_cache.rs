@@ -29,7 +29,7 @@ use schema::{KeyRange, Order};
 
 use super::range_index::RangeIndex;
 use super::write_tracker::WriteTracker;
-use crate::faults::{Fault, Faults};
+use crate::faults::{Faults, plant};
 use crate::memory::MemoryUse;
 use crate::store::engine::{
     Batch, Durability, Engine, EngineError, Family, Maintenance, RowSnapshot, RowSpan, SortedFile,
@@ -296,9 +296,7 @@ impl RowCache {
             if let Some(at) = shard.marked.iter().position(|marked| *marked == hash) {
                 shard.marked.swap_remove(at);
             }
-            if self.faults.on(Fault::KeepStaleRow) {
-                continue;
-            }
+            plant!(self.faults, KeepStaleRow, continue);
             let Some(entry) = shard.find(hash, key) else { continue };
             let value = match change {
                 StoreOp::Put(value) if value.len() <= ROW_BYTES_MAX => Some(Some(value)),

@@ -16,7 +16,7 @@ use std::sync::{Arc, OnceLock};
 use parking_lot::Mutex;
 use schema::KeyRange;
 
-use crate::faults::{Fault, Faults};
+use crate::faults::{Faults, plant};
 use crate::store::engine::{Batch, Family};
 
 /// The table id, the table epoch and the token at the start of a row key.
@@ -96,9 +96,9 @@ impl WriteTracker {
         }
         fence(SeqCst);
         let outcome = commit();
-        if let Some(observer) =
-            self.observer.get().filter(|_| !self.faults.on(Fault::KeepStalePage))
-        {
+        let mut observer = self.observer.get();
+        plant!(self.faults, KeepStalePage, observer = None);
+        if let Some(observer) = observer {
             observer.on_commit(batch, outcome.is_ok());
         }
         let Commits { last, running } = &mut *self.commits.lock();

@@ -6,7 +6,7 @@
 use bytes::Bytes;
 use schema::{KeyRange, PartitionPrefix};
 
-use crate::faults::{Fault, Faults};
+use crate::faults::{Faults, plant};
 
 /// The lowest and the highest of several keys of one CQL partition.
 #[derive(Debug, Clone, Copy)]
@@ -33,7 +33,8 @@ impl<'a> RowSpan<'a> {
 
     /// The smallest range that contains all keys.
     pub fn range(&self) -> KeyRange {
-        let successor: &[u8] = if self.faults.on(Fault::SpanWithoutLast) { &[] } else { &[0] };
-        KeyRange::between(Bytes::copy_from_slice(self.first), [self.last, successor].concat())
+        let mut end = [self.last, &[0]].concat();
+        plant!(self.faults, SpanWithoutLast, end = self.last.to_vec());
+        KeyRange::between(Bytes::copy_from_slice(self.first), end)
     }
 }

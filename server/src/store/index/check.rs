@@ -6,7 +6,7 @@ use schema::{Conflict, RowKey};
 
 use super::LocalIndex;
 use super::entry::{self, Entry};
-use crate::faults::{Fault, Faults};
+use crate::faults::{Faults, plant};
 use crate::store::engine::EngineError;
 
 /// A row, or the range tombstones of its CQL partition, cannot be read.
@@ -72,9 +72,7 @@ impl<'a, G: Fn(&[u8]) -> Result<Option<Bytes>, EngineError>> RowCheck<'a, G> {
         if self.row.as_ref().is_none_or(|(known, _)| *known != row) {
             let mut needed = Vec::new();
             if let Some(mut value) = self.stored(&row).ok()? {
-                if self.faults.on(Fault::CleanShadowed) {
-                    value = self.unshadowed(&row, value).ok()?;
-                }
+                plant!(self.faults, CleanShadowed, value = self.unshadowed(&row, value).ok()?);
                 self.index.add_entries(&row, &value, &mut needed).ok()?;
             }
             needed.sort_unstable();

@@ -17,7 +17,7 @@ use super::log_padding::LogPadding;
 use super::read::options_for;
 use super::room::{free_bytes, is_out_of_room};
 use crate::clock::Stopwatch;
-use crate::faults::Fault;
+use crate::faults::plant;
 use crate::store::engine::{Batch, Durability, Engine as _, EngineError, Family, StoreOp, Tier};
 use crate::store::watermark::Watermark;
 
@@ -52,9 +52,9 @@ impl RocksEngine {
         }
         let mut how = WriteOptions::default();
         how.set_sync(is_synced);
-        if self.options.faults.on(Fault::InsertHint) {
+        plant!(self.options.faults, InsertHint, {
             how.set_memtable_insert_hint_per_batch(batch.len() >= 16);
-        }
+        });
         let stopwatch = Stopwatch::start();
         let record = self.write_batch(batch)?;
         self.pacing.wait(&self.db, record.size_in_bytes());

@@ -11,7 +11,7 @@ use repair::journal::Position;
 use schema::{KeyRange, Order, TableEpoch};
 
 use super::session::{Session, SessionFailure};
-use crate::faults::Fault;
+use crate::faults::plant;
 use crate::store::engine::{Engine, EngineError, Family};
 
 /// An upper limit of the size of a ring partition's span in a request.
@@ -50,7 +50,6 @@ impl Session<'_> {
     /// Finishes the pull of the spans in which the peer has no rows, and returns the others.
     pub(super) async fn skip_empty(&mut self, spans: &[Span]) -> Result<Vec<Span>, SessionFailure> {
         let together = (self.service.page_bytes() / SPAN_BYTES).clamp(1, SPANS_TOGETHER);
-        let skipped_rows = u32::from(self.service.options.faults.on(Fault::SkipSparseSpan));
         let (mut rest, mut occupied) = (spans, Vec::new());
         while !rest.is_empty() {
             let asked = &rest[..rest.len().min(together)];
@@ -62,7 +61,10 @@ impl Session<'_> {
             };
             let mut empty = Vec::new();
             for (span, digest) in asked.iter().zip(&digests) {
-                let is_empty = digest.is_some_and(|(_, rows)| rows <= skipped_rows);
+                let mut is_empty = matches!(digest, Some((_, 0)));
+                plant!(self.service.options.faults, SkipSparseSpan, {
+                    is_empty |= matches!(digest, Some((_, 1)));
+                });
                 if is_empty { &mut empty } else { &mut occupied }.push(span.clone());
             }
             rest = &rest[digests.len()..];

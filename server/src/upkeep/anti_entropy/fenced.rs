@@ -26,7 +26,7 @@ use schema::{KeyRange, Snapshot, TableEpoch};
 
 use super::AntiEntropy;
 use super::shared_ranges::{SharedRanges, lists_of, shares};
-use crate::faults::{Fault, Faults};
+use crate::faults::{Faults, plant};
 use crate::membership::LISTEN_MAX;
 use crate::replica::GroupId;
 use crate::store::identity::{Origin, RenewalReason, StoreIdentity};
@@ -74,8 +74,8 @@ impl PeerReplicas {
     /// Returns whether the unfenced replicas `hosts` make up half of each replica set, rounded up.
     fn suffice(&self, faults: Faults, hosts: &[&HostId]) -> bool {
         self.lists.iter().all(|list| {
-            let half =
-                if faults.on(Fault::LeaveFenceEarly) { 1 } else { (list.len() + 1).div_ceil(2) };
+            let mut half = (list.len() + 1).div_ceil(2);
+            plant!(faults, LeaveFenceEarly, half = 1);
             let found = hosts.iter().filter(|host| list.contains(host)).count();
             found >= half.min(list.len())
         })

@@ -17,7 +17,7 @@ use ring::HostId;
 use super::AntiEntropy;
 use super::answer::take_turns;
 use super::session::{Session, SessionFailure, SessionOutcome};
-use crate::faults::Fault;
+use crate::faults::plant;
 use crate::peer::{Refusal, RowList};
 use crate::replica::Piece;
 use crate::row_list::chunked;
@@ -195,9 +195,7 @@ impl Session<'_> {
         let mut nodes = tree.top();
         loop {
             nodes = tree.descend(&nodes, &theirs).ok_or(SessionFailure::BadResponse)?;
-            if self.service.options.faults.on(Fault::SkipSubtree) {
-                nodes.indexes.pop();
-            }
+            plant!(self.service.options.faults, SkipSubtree, nodes.indexes.pop());
             if nodes.height == 0 {
                 break;
             }

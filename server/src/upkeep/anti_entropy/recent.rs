@@ -21,7 +21,7 @@ use tokio::time::{Instant, timeout};
 use super::AntiEntropy;
 use super::session::{Session, SessionFailure};
 use super::spans::placement_of;
-use crate::faults::Fault;
+use crate::faults::plant;
 
 /// The number of hashes in one request.
 const HASHES_TOGETHER: usize = 32_768;
@@ -250,12 +250,22 @@ impl AntiEntropy {
         spans: &[Span],
         position: Position,
     ) -> Result<Vec<Span>, SessionFailure> {
-        let (mut session, mut passed) = (self.session(via, Mode::Give)?, spans.to_vec());
-        if !self.options.faults.on(Fault::RelayUnverified) {
-            passed = without(spans, &session.verify_recent(position, spans).await?);
-        }
-        let open = session.ask_to_verify(to, passed.clone(), None).await?;
-        Ok(if session.outcome.is_peer_lacking { Vec::new() } else { without(&passed, &open) })
+        let mut session = self.session(via, Mode::Give)?;
+        plant!(self.options.faults, RelayUnverified, return session.pass_on(to, spans).await);
+        let passed = without(spans, &session.verify_recent(position, spans).await?);
+        session.pass_on(to, &passed).await
+    }
+}
+
+impl Session<'_> {
+    /// Asks the peer to verify `spans` with `to`, and returns the parts that it has verified.
+    async fn pass_on(
+        &mut self,
+        to: (HostId, StoreId),
+        spans: &[Span],
+    ) -> Result<Vec<Span>, SessionFailure> {
+        let open = self.ask_to_verify(to, spans.to_vec(), None).await?;
+        Ok(if self.outcome.is_peer_lacking { Vec::new() } else { without(spans, &open) })
     }
 }
 

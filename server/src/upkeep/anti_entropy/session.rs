@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use super::AntiEntropy;
 use super::shared_ranges::SharedRanges;
 use super::spans::spans_of;
-use crate::faults::Fault;
+use crate::faults::plant;
 use crate::peer::{Call, CallError, PeerAnswer, PeerReply, PeerRequest, Refusal, decode, encode};
 use crate::replica::WriteFailure;
 use crate::store::engine::EngineError;
@@ -240,7 +240,8 @@ impl AntiEntropy {
     ) -> Result<T, SessionFailure> {
         let (message, rest) =
             postcard::take_from_bytes(body).map_err(|_| SessionFailure::BadResponse)?;
-        if rest.is_empty() || self.options.faults.on(Fault::TrustWithoutPlace) {
+        plant!(self.options.faults, TrustWithoutPlace, return Ok(message));
+        if rest.is_empty() {
             return Ok(message);
         }
         let place = decode(rest).map_err(|_| SessionFailure::BadResponse)?;

@@ -14,7 +14,7 @@ use schema::{KeyRange, Snapshot};
 
 use super::AntiEntropy;
 use super::trust::withdraw;
-use crate::faults::Fault;
+use crate::faults::plant;
 use crate::store::commit::SaveTrust;
 use crate::store::engine::{Batch, Durability, EngineError, Family};
 use crate::store::journal::{self, TRUST, TrustRecord};
@@ -176,8 +176,8 @@ impl AntiEntropy {
         let last = self.journal(|journal| journal.numbers().end);
         while bytes > limit && oldest.start < last {
             let (changes, end) = self.read_records(&oldest, bytes - limit)?;
-            let keeps_trust = self.options.faults.on(Fault::TrimKeepsTrust);
-            let regions = if keeps_trust { Vec::new() } else { changes.regions() };
+            let mut regions = changes.regions();
+            plant!(self.options.faults, TrimKeepsTrust, regions.clear());
             self.journal(|journal| journal.drop_oldest(end, &regions));
             tokio::task::yield_now().await;
             oldest = self.journal(|journal| journal.oldest());

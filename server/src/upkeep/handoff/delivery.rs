@@ -29,7 +29,7 @@ use super::HandOff;
 use super::batch::{self, Batch, Chunk, Messages, Receiver, Sender};
 use super::log::HandOffLog;
 use super::window::{BATCHES_MAX, Window};
-use crate::faults::Fault;
+use crate::faults::plant;
 use crate::pacer::Pacer;
 use crate::peer::{Call, PeerRequest, TurnRequest};
 use crate::replica::DeliveredHint;
@@ -129,9 +129,13 @@ impl Deliveries {
             self.log.interrupt(host);
         } else if deleted == examined {
             targets.clear(host, last);
-        } else if delivered == examined && service.faults.on(Fault::OverlookLateHints) {
-            targets.clear(host, targets.last(host));
         } else {
+            plant!(service.faults, OverlookLateHints, {
+                if delivered == examined {
+                    targets.clear(host, targets.last(host));
+                    return host;
+                }
+            });
             let waiting = u32::try_from(examined - delivered).unwrap_or(u32::MAX);
             tokio::select! {
                 biased;
@@ -274,9 +278,11 @@ impl Delivery<'_> {
     /// Returns the receivers that have acknowledged all their messages.
     async fn send(&self, snapshot: &Snapshot, all: Messages, created_us: i64) -> Vec<Receiver> {
         let HandOff { peers, faults, .. } = self.service;
-        if faults.on(Fault::LeaveUndelivered) && self.service.is_leaving(snapshot) {
-            return all.into_keys().collect();
-        }
+        plant!(faults, LeaveUndelivered, {
+            if self.service.is_leaving(snapshot) {
+                return all.into_keys().collect();
+            }
+        });
         let sends = all.into_iter().map(|(to, messages)| async move {
             for message in messages {
                 let missed = to.missed.clone();

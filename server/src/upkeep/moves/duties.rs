@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::faults::{Fault, Faults};
+use crate::faults::{Faults, plant};
 use ring::{HostId, PartitionId, Placement, StoreId};
 use schema::{Member, PartitionState, Snapshot};
 
@@ -198,8 +198,8 @@ impl<'a> MoveInputs<'a> {
         if placement.old(partition).contains(&self.me) {
             return false;
         }
-        self.faults.on(Fault::CleanEagerly)
-            || (!placement.is_moving(partition) && !placement.goal(partition).contains(&self.me))
+        plant!(self.faults, CleanEagerly, return true);
+        !placement.is_moving(partition) && !placement.goal(partition).contains(&self.me)
     }
 
     /// Returns whether this node is a new replica of the ring partition in any keyspace.

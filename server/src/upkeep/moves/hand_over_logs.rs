@@ -13,7 +13,7 @@ use ring::{StoreId, Token};
 use schema::{ChangeLog, LogId, LostEntries, Member, MetadataChange, Snapshot};
 
 use super::Moves;
-use crate::faults::Fault;
+use crate::faults::plant;
 use crate::peer::{Body, Call, PeerRequest, encode};
 use crate::replica::{HandedEntries, LogAnswer, LogQuery};
 use crate::store::change_log::LocalLogId;
@@ -54,7 +54,8 @@ impl Moves {
         if handed.store != Some(store) {
             *handed = HandedLogs { store: Some(store), ..HandedLogs::default() };
         }
-        for log in logs.iter().filter(|_| !self.faults.on(Fault::NoLogHandover)) {
+        for log in logs.iter() {
+            plant!(self.faults, NoLogHandover, continue);
             self.hand_over_log(log, store, &mut handed).await?;
         }
         let lost = LostEntries::new(handed.logs.iter().map(|(log, it)| (*log, it.lost)));

@@ -41,7 +41,7 @@ use schema::{KeyRange, Snapshot, TableEpoch, TableId};
 
 use super::schedule::ReclaimerParts;
 use crate::durations::signed_micros;
-use crate::faults::Fault;
+use crate::faults::plant;
 use crate::peer::{Call, PeerAnswer, PeerRequest, RowList, encode};
 use crate::replica::{CoveredRow, CoveredRows, Findings, GroupId, Survey};
 use crate::row_list::chunked;
@@ -120,16 +120,12 @@ impl PurgeTask<'_> {
     ) -> Result<(), Blocked> {
         let Findings { new, ripe, spent, new_parts, ripe_parts, mut covered, .. } = found;
         let faults = self.parts.faults;
-        if faults.on(Fault::PurgeEarly) {
+        plant!(faults, PurgeEarly, {
             let held = new.iter().map(|it| Held { rows: it.rows(), stretch: None }).collect();
             return self.purge(held).await;
-        }
-        if faults.on(Fault::PurgeCellsEarly) {
-            return self.purge_parts(&new_parts).await;
-        }
-        if faults.on(Fault::PurgeCoveringRanges) {
-            covered.clear();
-        }
+        });
+        plant!(faults, PurgeCellsEarly, return self.purge_parts(&new_parts).await);
+        plant!(faults, PurgeCoveringRanges, covered.clear());
         self.check_members(survey.now).await?;
         self.write_to_all(in_pieces(new_parts.iter().chain(&ripe_parts))).await?;
         // The second confirmation comes before any folding, which would hide the rows that fail it.
@@ -168,16 +164,14 @@ impl PurgeTask<'_> {
     /// wait before `now`, so it is dead by that clock too. This protects a row with no other
     /// replica, or whose replicas run a release that does not consult its clock.
     pub(super) async fn check_members(&self, now: i64) -> Result<(), Blocked> {
-        if self.parts.faults.on(Fault::PurgeByTime) {
-            return Ok(());
-        }
+        plant!(self.parts.faults, PurgeByTime, return Ok(()));
         let wait = self.snapshot.wait_of(TableId(self.place.0.table), self.parts.age);
         let refreshed = self.parts.witness.refresh(&self.parts.peers, self.snapshot, wait);
         refreshed.await.map_err(Blocked::By)?;
         self.check_no_hints().await?;
         let time_us = now.saturating_sub(signed_micros(wait / 2));
-        let is_witnessed = self.parts.faults.on(Fault::PurgeByOneClock)
-            || self.parts.has_witness(self.snapshot, time_us).await;
+        plant!(self.parts.faults, PurgeByOneClock, return Ok(()));
+        let is_witnessed = self.parts.has_witness(self.snapshot, time_us).await;
         if is_witnessed { Ok(()) } else { Err(Blocked::Unwitnessed) }
     }
 
@@ -194,12 +188,14 @@ impl PurgeTask<'_> {
         }
         let (TableEpoch { table, epoch: table_epoch }, partition) =
             (table_epoch, partition.number());
-        let owners_only = faults.on(Fault::PurgeByOwners);
         let members = self.snapshot.value.members.iter().map(|member| member.host);
-        let members = members.filter(|host| !owners_only || self.others.contains(host));
+        let others = members.filter(|host| {
+            plant!(faults, PurgeByOwners, return *host != me && self.others.contains(host));
+            *host != me
+        });
         let request = PeerRequest::HasHints { table, table_epoch, partition };
         let call = Call::<()>::postcard(request, &(), PeerAnswer::Hints(false));
-        let asked = members.filter(|host| *host != me).map(|host| self.call(host, &call));
+        let asked = others.map(|host| self.call(host, &call));
         try_join_all(asked).await.map(drop)
     }
 
@@ -243,9 +239,7 @@ impl PurgeTask<'_> {
         body: Bytes,
         mut digests: Vec<Digest>,
     ) -> Result<Vec<Digest>, Blocked> {
-        if self.parts.faults.on(Fault::PurgeByTime) {
-            return Ok(Vec::new());
-        }
+        plant!(self.parts.faults, PurgeByTime, return Ok(Vec::new()));
         let call = Call::new(request, body, PeerAnswer::Holding, read_digests);
         let asked = self.others.iter().map(|host| self.call(*host, &call));
         let theirs = try_join_all(asked).await?;
@@ -261,9 +255,7 @@ impl PurgeTask<'_> {
         survey: &mut Survey,
     ) -> Result<BTreeSet<Bytes>, Blocked> {
         let mut covering = BTreeSet::new();
-        if self.parts.faults.on(Fault::PurgeCoveringRanges) {
-            return Ok(covering);
-        }
+        plant!(self.parts.faults, PurgeCoveringRanges, return Ok(covering));
         let len = |(span, _): &(Span, i64)| span.start.len() + span.end.len();
         for spans in chunked(parts.iter().flat_map(deleted_spans), REQUEST_MAX, len) {
             for host in [self.parts.cluster.me()].iter().chain(self.others) {

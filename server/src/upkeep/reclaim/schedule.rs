@@ -26,7 +26,7 @@ use crate::clock::{Clock, Random};
 use crate::cluster::Cluster;
 use crate::counter::Counter;
 use crate::durations::signed_micros;
-use crate::faults::{Fault, Faults};
+use crate::faults::{Faults, plant};
 use crate::membership::witness::Witness;
 use crate::pacer::Pacer;
 use crate::peer::Peers;
@@ -157,9 +157,7 @@ impl Reclaimer {
                 () = sleep_until(next_tick) => next_tick = jittered(tick),
                 Some(_) = visits.next() => continue,
             }
-            if faults.on(Fault::LoseJob) {
-                return;
-            }
+            plant!(faults, LoseJob, return);
             if clock.now() >= aged_at + tick.max(TICK_MAX / 10) {
                 aged_at = clock.now();
                 replica.age_recent_purges();

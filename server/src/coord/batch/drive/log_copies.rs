@@ -17,7 +17,7 @@ use tokio::time::{Instant, timeout_at};
 use super::LoggedBatches;
 use crate::coord::batch::log_holders::{HOLDERS, Location, in_order};
 use crate::coord::error::BatchError;
-use crate::faults::Fault;
+use crate::faults::plant;
 use crate::peer::{Body, CallError, Class, PeerAnswer, PeerRequest, Refusal, Target};
 use crate::replica::WriteFailure;
 
@@ -68,7 +68,8 @@ impl LoggedBatches<'_> {
         let members = snapshot.value.members.iter();
         let others: Vec<_> =
             members.filter(|it| it.host != me && !snapshot.value.is_lost(it.host)).collect();
-        let is_alone = others.is_empty() || self.coordinator.faults.on(Fault::LogOnOneNode);
+        let mut is_alone = others.is_empty();
+        plant!(self.coordinator.faults, LogOnOneNode, is_alone = true);
         let needed = if is_alone { 1 } else { HOLDERS };
         let mut able: Vec<_> = others.into_iter().filter(|it| alive.contains(&it.host)).collect();
         if able.is_empty() {
@@ -110,11 +111,14 @@ impl LoggedBatches<'_> {
         if confirmed == *needed {
             return Ok(keepers);
         }
-        let is_gone = match keepers[..] {
+        let mut is_gone = match keepers[..] {
             [] => true,
             [only] if only == self.coordinator.cluster.me() => self.withdraw_own_log(id).await,
-            _ => self.coordinator.faults.on(Fault::DenyLoggedBatch),
+            _ => false,
         };
+        plant!(self.coordinator.faults, DenyLoggedBatch, {
+            is_gone |= keepers[..] != [self.coordinator.cluster.me()];
+        });
         let needed = *needed;
         Err(if is_gone { BatchError::NotLogged { needed } } else { BatchError::InDoubt { needed } })
     }

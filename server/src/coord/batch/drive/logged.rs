@@ -23,7 +23,7 @@ use types::Consistency;
 use super::LoggedBatches;
 use crate::coord::error::{BatchError, WriteError};
 use crate::coord::write::WriteResult;
-use crate::faults::Fault;
+use crate::faults::plant;
 use crate::network::PauseWatch;
 
 /// How many CQL partitions of one batch are written at once.
@@ -74,9 +74,7 @@ impl LoggedBatches<'_> {
                 return Err(error);
             }
         };
-        if self.coordinator.faults.on(Fault::ForgetLogEarly) {
-            self.forget_log(id, &keepers).await;
-        }
+        plant!(self.coordinator.faults, ForgetLogEarly, self.forget_log(id, &keepers).await);
         let has_quorums = writes.iter().all(|write| is_quorum(write.level));
         let result = self.write_all(writes, &needs).await?;
         if result.ack_count.stand_ins == 0 {

@@ -25,7 +25,7 @@ use types::Consistency;
 use super::LoggedBatches;
 use crate::coord::error::WriteError;
 use crate::coord::write::WriteResult;
-use crate::faults::Fault;
+use crate::faults::plant;
 
 /// The length of a replay round. [`BatchLog`](crate::replica::BatchLog) measures delays in rounds.
 const ROUND: Duration = Duration::from_secs(1);
@@ -113,12 +113,9 @@ impl LoggedBatches<'_> {
     async fn write_again(&self, batch: &LoggedBatch, id: BatchId) -> bool {
         let mut is_whole = true;
         for write in &batch.writes {
-            let written = if self.coordinator.faults.on(Fault::StampReplay) {
-                self.replay_partition(stamped_again(write, id)).await
-            } else {
-                self.replay_partition(write.clone()).await
-            };
-            if let Err(error) = written {
+            let mut write = write.clone();
+            plant!(self.coordinator.faults, StampReplay, write = stamped_again(&write, id));
+            if let Err(error) = self.replay_partition(write).await {
                 tracing::debug!(%error, "a logged batch is not finished yet, will retry");
                 is_whole = false;
             }
@@ -143,7 +140,7 @@ impl LoggedBatches<'_> {
     }
 }
 
-/// For [`Fault::StampReplay`]: duplicates the newest version of each row under a fresh dot.
+/// For `StampReplay`: duplicates the newest version of each row under a fresh dot.
 fn stamped_again(write: &LoggedWrite, id: BatchId) -> LoggedWrite {
     let rows = write.rows.iter().map(|(key, stored)| {
         let again = Siblings::decode(stored).ok().and_then(|row| {

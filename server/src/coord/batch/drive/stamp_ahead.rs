@@ -26,7 +26,7 @@ use crate::coord::batch::batch_dots::{Lane, NoEpochs, Reservations};
 use crate::coord::error::{BatchError, ReadError, RowError, WriteError};
 use crate::coord::write::drive::read_first::{FirstRead, ReadPurpose};
 use crate::coord::write::{WriteResult, WrittenRow};
-use crate::faults::Fault;
+use crate::faults::plant;
 use crate::memory::Reservation;
 
 /// How many rows of one batch are read at once.
@@ -169,7 +169,8 @@ impl LoggedBatches<'_> {
         // A slow replica must not use up the deadline, and then costs only a new actor.
         let now = self.coordinator.clock.now();
         let until = now + deadline.saturating_duration_since(now) / 2;
-        let mut of_all = self.coordinator.faults.on(Fault::ReuseBatchActor).then(start);
+        let mut of_all = None;
+        plant!(self.coordinator.faults, ReuseBatchActor, of_all = Some(start()));
         for search in 0..=SEARCHES_MAX {
             let snapshot = self.coordinator.metadata();
             self.actors.dots.note_metadata(snapshot.epoch(), !snapshot.value.is_settled());

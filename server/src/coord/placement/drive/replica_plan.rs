@@ -27,7 +27,7 @@ use crate::coord::placement::availability::{ClusterView, allows_stand_ins};
 use crate::coord::read::drive::local_read::DigestCandidates;
 use crate::coord::read::gather::Hosts;
 use crate::coord::write::ack_tracker::WriteTargets;
-use crate::faults::{Fault, plant};
+use crate::faults::plant;
 use crate::peer::PeerReply;
 use crate::replica::Missed;
 
@@ -211,8 +211,10 @@ impl Coordinator {
             let local = snapshot.member(me).map_or("", |member| &member.datacenter);
             tally = placement.tally(partition, level, local, &near.collect::<Vec<_>>());
         });
-        let counts_dead = self.faults.on(Fault::CountHintAtQuorum);
-        let may_count = |host| alive.contains(&host) || counts_dead;
+        let may_count = |host| {
+            plant!(self.faults, CountHintAtQuorum, return true);
+            alive.contains(&host)
+        };
         tally.check_alive(may_count).map_err(PlacementError::Unavailable)?;
         let digest_candidates = (down.is_empty() && replicas.contains(&me)).then(|| {
             let others = alive_replicas.iter().copied().filter(|host| *host != me);
@@ -281,14 +283,12 @@ impl Coordinator {
         plan: &'a ReplicaPlan,
     ) -> Cow<'a, WriteTargets> {
         let mut targets = Cow::Borrowed(&plan.targets);
-        if self.faults.on(Fault::CountOldAcks) {
-            targets.to_mut().tally = tally_of_old_list(plan);
-        }
-        if self.faults.on(Fault::CountHintAtQuorum) {
+        plant!(self.faults, CountOldAcks, targets.to_mut().tally = tally_of_old_list(plan));
+        plant!(self.faults, CountHintAtQuorum, {
             for down in &plan.targets.down {
                 targets.to_mut().tally.acknowledge(*down);
             }
-        }
+        });
         targets
     }
 
@@ -315,7 +315,8 @@ impl Coordinator {
         reply: &PeerReply,
     ) -> Option<Result<(), NewerEpoch>> {
         let PlanEpoch { snapshot, partitions } = plan_epoch;
-        if reply.epoch <= snapshot.epoch() || self.faults.on(Fault::SkipRecount) {
+        plant!(self.faults, SkipRecount, return Some(Ok(())));
+        if reply.epoch <= snapshot.epoch() {
             return Some(Ok(()));
         }
         let now = self.metadata();
@@ -349,8 +350,8 @@ impl Coordinator {
         let PlanEpoch { snapshot, partitions } = plan_epoch;
         let now = self.metadata();
         let is_placed = |it: PartitionId| now.is_placed_since(it, snapshot.epoch());
-        let skips = self.faults.on(Fault::SkipRecount);
-        if skips || Arc::ptr_eq(&now, snapshot) || partitions.all(is_placed) {
+        plant!(self.faults, SkipRecount, return Ok(()));
+        if Arc::ptr_eq(&now, snapshot) || partitions.all(is_placed) {
             return Ok(());
         }
         let me = now.member(self.cluster.me());

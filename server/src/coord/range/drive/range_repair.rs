@@ -17,7 +17,7 @@ use crate::coord::drive::replica_error::ReplicaError;
 use crate::coord::placement::drive::replica_plan::ReplicaPlan;
 use crate::coord::read::gather::{Hosts, ReplicaSelector};
 use crate::coord::read::repairs_first;
-use crate::faults::Fault;
+use crate::faults::plant;
 
 /// A group of replicas that have the same page, and what this page lacks.
 pub(super) struct MissingRows {
@@ -76,11 +76,11 @@ impl RangeRepair<'_> {
                     return Err(wait.fail(repairs.timeout()));
                 }
             };
-            if coordinator.faults.on(Fault::SkipSparePage) {
+            plant!(coordinator.faults, SkipSparePage, {
                 others.into_iter().for_each(|to| repairs.on_answer(to));
-            } else {
-                sent.extend(others.into_iter().map(|to| self.send(to)));
-            }
+                continue;
+            });
+            sent.extend(others.into_iter().map(|to| self.send(to)));
         }
         Ok(())
     }

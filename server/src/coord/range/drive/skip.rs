@@ -13,7 +13,7 @@ use crate::coord::drive::attempt::{ReplicaEvent, ReplicaWait};
 use crate::coord::placement::drive::replica_plan::keyspace_of;
 use crate::coord::placement::latency::Kind;
 use crate::coord::read::gather::{Hosts, ReplicaSelector};
-use crate::faults::Fault;
+use crate::faults::plant;
 use crate::replica::DeadRun;
 
 impl Coordinator {
@@ -46,9 +46,9 @@ impl Coordinator {
             asked.extend(hosts.into_iter().map(ask));
             hosts = match wait.next(&mut asked).await {
                 ReplicaEvent::Response(from, mut run) => {
-                    if self.faults.on(Fault::SkipWithoutHash) {
+                    plant!(self.faults, SkipWithoutHash, {
                         run = DeadRun { count: 0, hash: 0, ..run };
-                    }
+                    });
                     if agreed.as_ref().is_some_and(|agreed| *agreed != run) {
                         return None;
                     }

@@ -28,7 +28,7 @@ use crate::coord::placement::latency::Kind;
 use crate::coord::range::page::{PageResponse, PageResponses, RangePage, merge_slices};
 use crate::coord::read::drive::speculation::Speculation;
 use crate::coord::read::gather::{Hosts, ReplicaSelector};
-use crate::faults::Fault;
+use crate::faults::plant;
 use crate::memory::Reservation;
 use crate::peer::SlicesRequest;
 use crate::replica::EncodedPage;
@@ -70,7 +70,8 @@ impl Coordinator {
         slices: &SlicesRead<'_>,
         deadline: Instant,
     ) -> Result<Vec<RangePage>, ReadError> {
-        if self.faults.on(Fault::ReadInParts) || slices.partitions.is_empty() {
+        plant!(self.faults, ReadInParts, return Ok(Vec::new()));
+        if slices.partitions.is_empty() {
             return Ok(Vec::new());
         }
         match self.with_restarts(deadline, || self.attempt_slices(slices, deadline)).await {
@@ -262,13 +263,13 @@ impl<'a> SlicesRound<'a> {
         mut unsent: Unsent,
         wait: &mut ReplicaWait,
     ) -> Result<(), AttemptError> {
-        let (mut asked, faults) = (FuturesUnordered::new(), self.coordinator.faults);
+        let mut asked = FuturesUnordered::new();
         loop {
             for (at, it) in progress.unfinished() {
-                let trusts = at > 0 && faults.on(Fault::CompareFirstKey);
                 if it.gather.is_met() {
                     let different = it.gather.on_different(it.answers.take_different());
-                    it.is_done = different.is_empty() || trusts;
+                    it.is_done = different.is_empty();
+                    plant!(self.coordinator.faults, CompareFirstKey, it.is_done |= at > 0);
                     unsent.add(&different, at, RangeRequestKind::Page);
                 }
             }

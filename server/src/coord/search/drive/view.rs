@@ -14,7 +14,7 @@ use crate::coord::error::ReadError;
 use crate::coord::range::drive::table_epoch;
 use crate::coord::range::page::MergedPage;
 use crate::coord::search::view::ViewRound;
-use crate::faults::Fault;
+use crate::faults::plant;
 use crate::replica::{Candidates, SearchQuery};
 
 /// The first and the longest pause of a query that waits for the build of its view.
@@ -55,13 +55,18 @@ impl Coordinator {
         let mut round = ViewRound::new(wanted, offered, frontier, keys_max as usize, self.faults);
         while let Some(selection) = round.next_read() {
             let page = self.read_selected(&base, &selection, deadline).await?;
-            let rows = page.rows.into_iter().flat_map(|(key, row): (Bytes, RowCopy)| {
-                let whole = self.faults.on(Fault::AllSiblingsAtKey).then(|| row.clone());
+            let view_rows = |(key, row): (Bytes, RowCopy)| {
                 let rows = RowKey::read(key).map(|key| view_key.rows(&key, row, now_us));
-                let rows = rows.into_iter().flatten();
-                rows.map(move |(key, row)| (Bytes::from(key), whole.clone().unwrap_or(row)))
+                rows.into_iter().flatten().map(|(key, row)| (Bytes::from(key), row))
+            };
+            plant!(self.faults, AllSiblingsAtKey, {
+                let rows = page.rows.into_iter().flat_map(|(key, whole)| {
+                    view_rows((key, whole.clone())).map(move |(key, _)| (key, whole.clone()))
+                });
+                round.on_rows(rows, page.resume_after);
+                continue;
             });
-            round.on_rows(rows, page.resume_after);
+            round.on_rows(page.rows.into_iter().flat_map(view_rows), page.resume_after);
         }
         let page = round.finish();
         if page.rows.windows(2).any(|pair| pair[0].0 == pair[1].0) {

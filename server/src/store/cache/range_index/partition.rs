@@ -6,7 +6,7 @@ use repair::cells::{Ranges, Row};
 use schema::KeyRange;
 
 use super::spans::{DEAD_SPAN_ROWS_MAX, SPAN_ROWS_MAX, Spans};
-use crate::faults::{Fault, Faults};
+use crate::faults::{Faults, plant};
 use crate::store::engine::StoreOp;
 
 /// The approximate size of an entry without content.
@@ -129,7 +129,9 @@ impl IndexedPartition {
         let is_newer = matches!(change, StoreOp::Merge(it) | StoreOp::Put(it) if !is_shadowed(it));
         let had_dead_spans = !self.dead_spans.is_empty();
         self.dead_spans.remove_at(key);
-        if is_newer && !faults.on(Fault::KeepShadowedSpan) {
+        let mut ends_span = is_newer;
+        plant!(faults, KeepShadowedSpan, ends_span = false);
+        if ends_span {
             self.spans.remove_at(key);
         }
         self.writes += 1;
