@@ -207,8 +207,8 @@ planted_bugs! {
     TrustWithoutPlace = "trust_without_place",
     /// A full journal drops unverified changes and keeps its trust.
     TrimKeepsTrust = "trim_keeps_trust",
-    /// A replica reports that a joining node has its rows, without passing them to the relay.
-    RelayUnverified = "relay_unverified",
+    /// A replica reports that a joining node has its rows, but withholds them from its source.
+    SourceUnverified = "source_unverified",
     /// A move takes a span with one row for an empty one.
     SkipSparseSpan = "skip_sparse_span",
     /// A sorted file lacks the first row that was sent for it.

@@ -153,7 +153,7 @@ impl NodeParts {
             scrub: scrub(&engine, &clock, &threads),
             clock: Arc::clone(&clock),
             random: random.clone(),
-            options: exchanges(&config),
+            options: anti_entropy_options(&config),
         }));
         let (mut proposals, queued) = Proposals::new(
             peers.clone(),
@@ -580,8 +580,7 @@ fn view_of_cluster(config: &Config, opened: &OpenStore) -> Arc<Cluster> {
     Arc::new(cluster)
 }
 
-/// The anti-entropy options.
-fn exchanges(config: &Config) -> AntiEntropyOptions {
+fn anti_entropy_options(config: &Config) -> AntiEntropyOptions {
     let journal_bytes = config.repair.journal_bytes;
     let memory_bytes = (cache_bytes(config) / 8).clamp(4 << 20, 256 << 20);
     AntiEntropyOptions {

@@ -360,7 +360,7 @@ impl Plan {
     /// ring partitions have moved.
     pub(crate) fn repair_interval(self) -> Duration {
         Duration::from_secs(match self {
-            Self::Scenario(Scenario::IdleTables | Scenario::StaleRelay) => 3,
+            Self::Scenario(Scenario::IdleTables | Scenario::StaleStreamingSource) => 3,
             Self::Scenario(_) | Self::Expiry(ExpiryFocus::LoneDelete) => 20,
             Self::Rollbacks(RollbackFocus::CrashedWitnesses) => 1,
             Self::Moves | Self::Conditional(Focus::Scenario(_)) => 12,
@@ -385,7 +385,7 @@ impl Plan {
             | Self::Twins(_)
             | Self::Rollbacks(_)
             | Self::Expiry(ExpiryFocus::Outage)
-            | Self::Scenario(Scenario::IdleTables | Scenario::StaleRelay) => {
+            | Self::Scenario(Scenario::IdleTables | Scenario::StaleStreamingSource) => {
                 Duration::from_hours(1)
             }
             _ => self.repair_interval().max(Duration::from_secs(5)),
@@ -461,7 +461,7 @@ fn scenario_of(seed: u64) -> Option<Scenario> {
         48 | 112 => Scenario::of_merging(seed / 64),
         50 => Scenario::BusyStandIn,
         53 => Scenario::LostDots,
-        54 => Scenario::StaleRelay,
+        54 => Scenario::StaleStreamingSource,
         56 => Scenario::ForgottenVote,
         65 => Scenario::Securing,
         67 => Scenario::SharedAddress,

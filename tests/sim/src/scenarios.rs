@@ -46,9 +46,9 @@ mod shown_once;
 mod sick_disk;
 mod spare_repair;
 mod stale_actor;
-mod stale_relay;
 mod stale_source;
 mod stale_stamps;
+mod stale_streaming_source;
 mod stalled_delete;
 mod twins;
 mod two_sides;
@@ -158,7 +158,7 @@ pub(crate) enum Scenario {
     /// A replica misses writes to tables that anti-entropy has found equal.
     IdleTables,
     /// A new replica streams from a replica that has missed writes.
-    StaleRelay,
+    StaleStreamingSource,
     /// A new replica reaches only the old replica that has missed writes.
     StaleSource,
     /// The cluster is secured, rights are revoked, and the secret is rotated.
@@ -284,7 +284,7 @@ impl Testbed {
             Scenario::Purged => purged::run(self, clients).await,
             Scenario::LeftFirst => left_first::run(self, clients).await,
             Scenario::SpareRepair => spare_repair::run(self, clients).await,
-            Scenario::StaleRelay => stale_relay::run(self, clients).await,
+            Scenario::StaleStreamingSource => stale_streaming_source::run(self, clients).await,
             Scenario::StaleSource => stale_source::run(self, clients).await,
             Scenario::IdleTables => idle_tables::run(self, clients).await,
             Scenario::DroppedAndBack => dropped_and_back::run(self, clients).await,

@@ -38,7 +38,9 @@ impl RocksEngine {
             let failure = match self.open_beside() {
                 Ok(db) => match read_on(&db, &mut place, rest) {
                     Ok(()) => return Ok(()),
-                    Err(error) if is_of_gone_table(&error) || is_of_system(error.as_ref()) => error,
+                    Err(error) if is_missing_sstable(&error) || is_of_system(error.as_ref()) => {
+                        error
+                    }
                     Err(error) => return Err(self.noted(read_error(error))),
                 },
                 Err(error) => error,
@@ -73,7 +75,7 @@ impl RocksEngine {
     }
 }
 
-fn is_of_gone_table(error: &rocksdb::Error) -> bool {
+fn is_missing_sstable(error: &rocksdb::Error) -> bool {
     error.as_ref().contains("No such file")
 }
 
@@ -83,7 +85,7 @@ fn is_of_gone_table(error: &rocksdb::Error) -> bool {
 fn is_of_damaged_table(error: &rocksdb::Error) -> bool {
     error.kind() == ErrorKind::Corruption
         && error.as_ref().contains(".sst")
-        && !is_of_gone_table(error)
+        && !is_missing_sstable(error)
 }
 
 /// Reads from `place` to the end, and updates `place` along the way.

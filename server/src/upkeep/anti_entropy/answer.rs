@@ -65,7 +65,7 @@ impl AntiEntropy {
         if is_lacking && !header.is_fenced && !reads_nothing {
             return Err(Refusal::Fenced);
         }
-        let position = self.seal();
+        let position = self.collect_changes();
         let mut responder =
             Responder { service: self, snapshot: &snapshot, from, header, is_lacking };
         let reply = responder.reply(request).await?;

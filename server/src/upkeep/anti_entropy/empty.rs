@@ -75,7 +75,7 @@ impl Session<'_> {
                 occupied.extend_from_slice(&rest[..count]);
                 rest = &rest[count..];
             }
-            self.trust_where_empty(&empty, self.service.seal()).await?;
+            self.trust_where_empty(&empty, self.service.collect_changes()).await?;
             self.acknowledge_all(empty, theirs).await?;
         }
         Ok(occupied)

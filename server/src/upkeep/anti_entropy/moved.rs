@@ -1,8 +1,8 @@
 //! Streaming of ring partitions between nodes, implemented as one-way repair sessions.
 //!
-//! The first replica that a node copies a ring partition from is its *origin*. That copy reads all
-//! rows. Every later one asks a replica to verify its journal, with the origin as the relay, and
-//! compares only what remains.
+//! The first replica that a node copies a ring partition from is its *streaming source*. That copy
+//! reads all rows. Every later one asks a replica to verify its journal through the streaming
+//! source, and compares only what remains.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -41,8 +41,8 @@ pub struct Streaming {
 /// What this node remembers of the ring partitions that have moved.
 #[derive(Debug, Default)]
 struct State {
-    /// By keyspace and ring partition: the origin, and the local store that has copied from it.
-    origins: BTreeMap<(String, u16), (HostId, StoreId)>,
+    /// By keyspace and ring partition: the source, and the local store that has copied from it.
+    sources: BTreeMap<(String, u16), (HostId, StoreId)>,
     /// Whether rows were cleaned up whose hashes the journal may still know.
     has_removed: bool,
 }
@@ -66,19 +66,19 @@ impl Streaming {
         }
         let (store, mut all) =
             (self.service.replica.store_identity().store, SessionOutcome::default());
-        for (origin, partitions) in self.by_origin(keyspace, partitions) {
+        for (source, partitions) in self.by_source(keyspace, partitions) {
             let shares = keyspace_shares(&snapshot, keyspace, peer, &partitions);
-            all.add(match origin.filter(|_| !self.service.fence.is_up()) {
-                Some(origin) => self.catch_up(&snapshot, peer, &shares, origin).await,
+            all.add(match source.filter(|_| !self.service.fence.is_up()) {
+                Some(source) => self.catch_up(&snapshot, peer, &shares, source).await,
                 None => self.pull(peer, spans_of(&snapshot, &shares)).await,
             });
             if let Some(failure) = &all.failure {
                 tracing::debug!(%peer, %failure, "rows could not be moved, will retry");
                 break;
             }
-            if origin.is_none() {
+            if source.is_none() {
                 let noted = partitions.iter().map(|it| ((keyspace.to_owned(), *it), (peer, store)));
-                self.state.lock().origins.extend(noted);
+                self.state.lock().sources.extend(noted);
             }
         }
         let is_complete = all.failure.is_none();
@@ -87,7 +87,7 @@ impl Streaming {
     }
 
     /// Makes this node and the other replicas of newly copied ring partitions trust each other,
-    /// through the origins. Where that fails, their stored rows are compared later.
+    /// through the sources. Where that fails, their stored rows are compared later.
     pub async fn introduce(&self, snapshot: &Snapshot, partitions: &[PartitionId]) {
         let me = (self.service.cluster.me(), self.service.replica.store_identity().store);
         let mut pairs: BTreeMap<(HostId, HostId), Vec<Span>> = BTreeMap::new();
@@ -95,12 +95,12 @@ impl Streaming {
             let mut shared: BTreeMap<_, Vec<u16>> = BTreeMap::new();
             for partition in partitions {
                 let number = partition.number();
-                let Some(origin) = self.origin_of(keyspace, number) else { continue };
+                let Some(source) = self.streaming_source(keyspace, number) else { continue };
                 let staying = entry.placement.next(*partition).iter();
                 for peer in
-                    staying.filter(|it| **it != origin && self.service.has_rounds_with(**it))
+                    staying.filter(|it| **it != source && self.service.has_rounds_with(**it))
                 {
-                    shared.entry((*peer, origin)).or_default().push(number);
+                    shared.entry((*peer, source)).or_default().push(number);
                 }
             }
             for (pair, numbers) in shared {
@@ -109,10 +109,10 @@ impl Streaming {
             }
         }
         let patience = self.service.patience(pairs.values().flatten());
-        let introductions = pairs.into_iter().map(async |((peer, origin), spans)| {
+        let introductions = pairs.into_iter().map(async |((peer, source), spans)| {
             let mut session = self.service.session(peer, Mode::Pull)?;
-            session.ask_to_verify(me, spans.clone(), Some(origin)).await?;
-            self.service.verify_with((peer, session.store), spans, Some(origin)).await
+            session.ask_to_verify(me, spans.clone(), Some(source)).await?;
+            self.service.verify_with((peer, session.store), spans, Some(source)).await
         });
         _ = tokio::time::timeout(patience, join_all(introductions)).await;
     }
@@ -137,7 +137,7 @@ impl Streaming {
     /// Records that cleanup is about to delete rows of a ring partition.
     pub fn note_removal(&self, keyspace: &str, partition: PartitionId) {
         let mut state = self.state.lock();
-        state.origins.remove(&(keyspace.to_owned(), partition.number()));
+        state.sources.remove(&(keyspace.to_owned(), partition.number()));
         state.has_removed = true;
     }
 
@@ -167,14 +167,14 @@ impl Streaming {
         snapshot: &Snapshot,
         peer: HostId,
         shares: &[SharedRanges],
-        origin: HostId,
+        source: HostId,
     ) -> SessionOutcome {
         let mut session = match self.service.session(peer, Mode::Pull) {
             Ok(session) => session,
             Err(failure) => return SessionOutcome::failed(failure),
         };
         let me = (self.service.cluster.me(), self.service.replica.store_identity().store);
-        let (spans, via) = (spans_of(snapshot, shares), (origin != peer).then_some(origin));
+        let (spans, via) = (spans_of(snapshot, shares), (source != peer).then_some(source));
         let result = match session.ask_to_verify(me, spans, via).await {
             Ok(untrusted) => session.compare_spans(untrusted).await,
             Err(failure) => Err(failure),
@@ -185,7 +185,7 @@ impl Streaming {
     async fn give_shares(&self, peer: HostId, shares: &[SharedRanges]) -> bool {
         let given = async {
             let (position, mut session) =
-                (self.service.seal_all().await, self.service.session(peer, Mode::Give)?);
+                (self.service.collect_all_changes().await, self.service.session(peer, Mode::Give)?);
             let spans = spans_of(&session.snapshot, shares);
             let untrusted = session.verify_recent(position, &spans).await?;
             session.compare_spans(untrusted).await
@@ -213,11 +213,11 @@ impl Streaming {
         session.end(result)
     }
 
-    /// Groups ring partitions by their origin. Each group is ascending.
-    fn by_origin(&self, keyspace: &str, partitions: &[u16]) -> BTreeMap<Option<HostId>, Vec<u16>> {
+    /// Groups ring partitions by their source. Each group is ascending.
+    fn by_source(&self, keyspace: &str, partitions: &[u16]) -> BTreeMap<Option<HostId>, Vec<u16>> {
         let mut groups: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for partition in partitions {
-            groups.entry(self.origin_of(keyspace, *partition)).or_default().push(*partition);
+            groups.entry(self.streaming_source(keyspace, *partition)).or_default().push(*partition);
         }
         for group in groups.values_mut() {
             group.sort_unstable();
@@ -225,8 +225,8 @@ impl Streaming {
         groups
     }
 
-    fn origin_of(&self, keyspace: &str, partition: u16) -> Option<HostId> {
-        let (origin, store) = *self.state.lock().origins.get(&(keyspace.to_owned(), partition))?;
-        (store == self.service.replica.store_identity().store).then_some(origin)
+    fn streaming_source(&self, keyspace: &str, partition: u16) -> Option<HostId> {
+        let (source, store) = *self.state.lock().sources.get(&(keyspace.to_owned(), partition))?;
+        (store == self.service.replica.store_identity().store).then_some(source)
     }
 }

@@ -67,7 +67,7 @@ impl AntiEntropy {
     /// Returns whether the next round should follow at once.
     pub(super) async fn round_with(&self, peer: HostId, settle: Duration, until: Instant) -> bool {
         let (begun, start, position) =
-            (self.clock.now(), self.round_start(), self.seal_all().await);
+            (self.clock.now(), self.round_start(), self.collect_all_changes().await);
         let Ok(mut session) = self.session(peer, Mode::Repair) else { return false };
         let snapshot = session.snapshot.clone();
         let spans = spans_of(&snapshot, &shares_with(&snapshot, self.cluster.me(), peer));
@@ -201,7 +201,7 @@ impl Session<'_> {
                 }
                 let open = service.journal(|it| it.untrusted(peer, std::slice::from_ref(&span)));
                 let Some(first) = open.first() else { break };
-                let (position, cpu) = (service.seal(), service.clock.thread_cpu_time());
+                let (position, cpu) = (service.collect_changes(), service.clock.thread_cpu_time());
                 let piece = service.replica.read_piece(first, service.replica.piece_size())?;
                 let bytes = u32::try_from(piece.bytes()).unwrap_or(u32::MAX);
                 let reading = Duration::from_secs(1) * bytes / BYTES_PER_SECOND / COMPARING_DIVISOR;

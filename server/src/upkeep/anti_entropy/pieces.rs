@@ -61,7 +61,7 @@ impl Session<'_> {
     pub(super) async fn compare_spans(&mut self, spans: Vec<Span>) -> Result<(), SessionFailure> {
         for mut span in spans {
             while !span.is_empty() {
-                let position = self.service.seal();
+                let position = self.service.collect_changes();
                 let piece =
                     self.service.replica.read_piece(&span, self.service.replica.piece_size())?;
                 span.start = self.compare_and_record(&piece, position).await?;

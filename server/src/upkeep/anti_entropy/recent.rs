@@ -3,8 +3,9 @@
 //! The newest changes go first. A batch with many unknown changes is part of the *backlog*, which a
 //! background round compares only in its [turn](super::turns).
 //!
-//! A node that joins gets its rows from one replica, the *relay*. Any other replica can then verify
-//! it without a comparison: the relay has all its rows, and the new node has all rows of the relay.
+//! A node that joins gets its rows from one replica, its *streaming source*. Any other replica can
+//! then verify it without a comparison: the source has all rows of that replica, and the new node
+//! has all rows of the source.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,7 +30,7 @@ const HASHES_TOGETHER: usize = 32_768;
 /// A batch in which more rows need a comparison is part of the backlog.
 const STRAY_ROWS_MAX: usize = 32;
 
-/// The shortest wait for a relay, and the speed of a comparison, which lengthens it.
+/// The shortest wait for a streaming source, and the speed of a comparison, which lengthens it.
 const PATIENCE_MIN: Duration = Duration::from_millis(400);
 const COMPARED_BYTES_PER_MS: u64 = 20_000;
 
@@ -199,7 +200,7 @@ impl Session<'_> {
 
 impl AntiEntropy {
     /// Gives a node what this one has now in `spans`, as far as that needs no comparison of stored
-    /// rows. Returns the parts that do need one. `via` is the relay.
+    /// rows. Returns the parts that do need one. `via` is the streaming source.
     pub(super) async fn verify_with(
         &self,
         to: (HostId, StoreId),
@@ -209,7 +210,8 @@ impl AntiEntropy {
         if self.fence.is_up() {
             return Ok(spans);
         }
-        let (position, mut session) = (self.seal_all().await, self.session(to.0, Mode::Give)?);
+        let (position, mut session) =
+            (self.collect_all_changes().await, self.session(to.0, Mode::Give)?);
         if session.store != to.1 {
             return Err(SessionFailure::Outdated);
         }
@@ -221,21 +223,24 @@ impl AntiEntropy {
         if let Some(via) = via.filter(|_| !open.is_empty()) {
             let run = || self.replica.peer_places().get(to.0).map(|it| it.place.run);
             let first_run = run();
-            let relayed = timeout(self.patience(&open), self.relay(via, to, &open, position)).await;
-            // A later place of the same run covers the rows that the relay has passed on.
+            let verifying = self.verify_through(via, to, &open, position);
+            let verified = timeout(self.patience(&open), verifying).await;
+            // A later place of the same run covers the rows that the source has passed on.
             session.probe().await?;
             if run() != first_run {
                 return Err(SessionFailure::Restarted);
             }
-            match relayed.unwrap_or(Err(SessionFailure::Late)) {
+            match verified.unwrap_or(Err(SessionFailure::Late)) {
                 Ok(passed) => self.trust(to.0, to.1, &passed, position),
-                Err(failure) => tracing::debug!(%via, %failure, "could not verify through a relay"),
+                Err(failure) => {
+                    tracing::debug!(%via, %failure, "could not verify through a streaming source");
+                }
             }
         }
         session.verify_recent(position, &spans).await
     }
 
-    /// Returns how long to wait for a relay: about as long as comparing `spans` would take instead.
+    /// Returns how long to wait for a streaming source: about as long as comparing `spans` takes.
     pub(super) fn patience<'a>(&self, spans: impl IntoIterator<Item = &'a Span>) -> Duration {
         let millis = self.bytes_of(spans) / COMPARED_BYTES_PER_MS;
         (PATIENCE_MIN + Duration::from_millis(millis)).min(self.options.answer_wait / 2)
@@ -243,7 +248,7 @@ impl AntiEntropy {
 
     /// Returns the parts of `spans` in which `to` has got, through `via`, everything that this node
     /// had at `position`.
-    async fn relay(
+    async fn verify_through(
         &self,
         via: HostId,
         to: (HostId, StoreId),
@@ -251,7 +256,7 @@ impl AntiEntropy {
         position: Position,
     ) -> Result<Vec<Span>, SessionFailure> {
         let mut session = self.session(via, Mode::Give)?;
-        plant!(self.options.faults, RelayUnverified, return session.pass_on(to, spans).await);
+        plant!(self.options.faults, SourceUnverified, return session.pass_on(to, spans).await);
         let passed = without(spans, &session.verify_recent(position, spans).await?);
         session.pass_on(to, &passed).await
     }

@@ -189,7 +189,7 @@ impl AntiEntropy {
         let mut sources = Vec::new();
         for share in others.chunk_by(|one, next| one.peer == next.peer).map(|it| it[0]) {
             let Ok(mut session) = self.session(share.peer, Mode::Repair) else { continue };
-            let result = session.verify_recent(self.seal_all().await, &[]).await;
+            let result = session.verify_recent(self.collect_all_changes().await, &[]).await;
             let outcome = session.end(result.map(drop));
             sources.extend((outcome.found.pulled > 0).then_some(share.peer));
             self.rounds.update(|round| add_outcome(round, share, &outcome));

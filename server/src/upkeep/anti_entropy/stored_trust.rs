@@ -98,7 +98,7 @@ impl AntiEntropy {
             let pause = interval.clamp(SAVE_PAUSE.0, SAVE_PAUSE.1);
             let end_before = self.journal(|journal| journal.numbers().end);
             _ = tokio::time::timeout(pause, self.wait_for_growth()).await;
-            self.seal();
+            self.collect_changes();
             if self.follow().is_some_and(|snapshot| snapshot.value.members.len() == 1) {
                 self.drop_if_idle(end_before);
             }
@@ -229,11 +229,11 @@ impl AntiEntropy {
     /// Continues the journal of release 0.1.4. Each of its segments becomes a record.
     fn import(&self, saved: &SavedJournal) {
         let (records, mut batch) = (self.replica.commits().journal(), Batch::default());
-        let mut positions = vec![self.seal()];
+        let mut positions = vec![self.collect_changes()];
         for segment in &saved.segments {
             // No round runs yet, so the number can be closed before the commit.
             records.close(records.open(segment, &mut batch), None);
-            positions.push(self.seal());
+            positions.push(self.collect_changes());
         }
         if let Err(error) = self.replica.engine().commit(&batch, Durability::Synced) {
             return tracing::info!(%error, "could not keep the saved journal: comparing all rows");

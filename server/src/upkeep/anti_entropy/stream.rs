@@ -69,7 +69,7 @@ impl Session<'_> {
         }
         drop(in_flight);
         let theirs = first_position.ok_or(SessionFailure::BadResponse)?;
-        let mine = service.seal();
+        let mine = service.collect_changes();
         let was_empty = !service.replica.has_rows_in(&done)?;
         let count = pages.iter().map(|page| RowList::entries(page).count() as u64).sum();
         self.check_age(begun, [&span.start])?;

@@ -98,7 +98,7 @@ impl AntiEntropy {
         if let Some(snapshot) = self.cluster.snapshot() {
             self.restore_trust(&snapshot, first_sequence);
         }
-        let (position, engine) = (self.seal(), self.replica.engine().as_ref());
+        let (position, engine) = (self.collect_changes(), self.replica.engine().as_ref());
         self.trust.state.lock().occupied = occupied_tables(engine).ok().map(|it| (it, position));
         self.follow();
     }
@@ -110,7 +110,7 @@ impl AntiEntropy {
 
     /// Collects the new hashes, and returns a position before which all changes can be read.
     /// Another lane may already have acknowledged a later change.
-    pub(super) fn seal(&self) -> Position {
+    pub(super) fn collect_changes(&self) -> Position {
         let (uptime, mut state) = (self.uptime(), self.trust.state.lock());
         let (end, hashes) = self.replica.commits().journal().take();
         state.known.extend(&hashes, uptime);
@@ -118,15 +118,15 @@ impl AntiEntropy {
         state.journal.end()
     }
 
-    /// Like [`Self::seal`], but the position also follows every change that can be read now.
-    pub(super) async fn seal_all(&self) -> Position {
+    /// Like [`Self::collect_changes`], but the position also follows every readable change.
+    pub(super) async fn collect_all_changes(&self) -> Position {
         self.replica.commits().journal().wait_for_open().await;
-        self.seal()
+        self.collect_changes()
     }
 
     /// Forgets all hashes, because the rows of some have been removed.
     pub(super) fn forget_hashes(&self) {
-        self.seal();
+        self.collect_changes();
         self.trust.state.lock().known.clear();
     }
 
@@ -155,7 +155,7 @@ impl AntiEntropy {
                 () = tokio::time::sleep(COLLECT_PAUSE) => {}
             }
             self.follow();
-            self.seal();
+            self.collect_changes();
             self.trees.expire(self.clock.now());
             self.trust.grown.send_replace(());
         }

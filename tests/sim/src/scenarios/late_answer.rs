@@ -19,8 +19,8 @@ use crate::copies;
 use crate::host::SEEDS;
 use crate::writer::Writer;
 
-/// Extra commit latency. One commit outlasts a move that waits for relays, and two take less than
-/// this scenario's write timeout.
+/// Extra commit latency. One commit outlasts a move that waits for streaming sources, and two take
+/// less than this scenario's write timeout.
 const SLOW: Duration = Duration::from_millis(1_300);
 
 /// Delay from the start of the move to the writes, so that the metadata reaches the disk first.

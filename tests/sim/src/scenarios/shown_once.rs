@@ -48,7 +48,7 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Result<()>
     testbed.order(stays, second);
     testbed.until_joint(partition).await?;
     testbed.part(&[come[1]], &[leave[1]]);
-    // A node waits for a relay that it cannot reach before it compares the rows.
+    // A node waits for a streaming source that it cannot reach before it compares the rows.
     testbed.pause(FETCHED_AFTER * 3).await;
     let full = [leave[1], come[0], come[1]];
     for node in &full {
@@ -69,7 +69,7 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Result<()>
     testbed.join(&[come[1]], &[leave[1]]);
     let make_room = || full.iter().for_each(|node| testbed.host(*node).set_room(Room::Ample));
     let new_set = [stays, come[0], come[1]];
-    // With room, a relay could bring E the write. Without, E may be unable to complete.
+    // With room, a source could bring E the write. Without, E may be unable to complete.
     if timeout(FETCHED_AFTER * 5, testbed.until_held(partition, &new_set)).await.is_err() {
         make_room();
     }

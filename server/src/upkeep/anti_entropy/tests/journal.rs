@@ -58,7 +58,7 @@ async fn a_table_that_had_no_rows_at_the_start_is_never_compared() {
 async fn writes_that_overflow_the_journal_are_found_by_comparing_stored_rows() {
     let nodes = trusting().await;
     nodes[0].write(0..JOURNAL_BYTES / 20, 2).await;
-    nodes[0].service.seal();
+    nodes[0].service.collect_changes();
     nodes[0].service.drop_excess().await.unwrap();
     nodes[0].service.save_trust().await;
     assert_eq!(nodes[0].commits.journal().bytes_from(nodes[0].engine.as_ref(), 0), Ok(0));
@@ -163,7 +163,7 @@ async fn a_few_long_keys_hurry_a_round_before_they_overflow_the_journal() {
         let key = RowKey::new(TABLE_EPOCH, Token::MIN, &vec![number; 40_000], &[]);
         let rows = [(key.into(), cell_bytes(1, 1, "value"))].into_iter().collect();
         service.replica.apply(rows, Cause::Write, &Missed::new()).await.unwrap();
-        service.seal();
+        service.collect_changes();
         assert_eq!(service.is_pressing(nodes[1].host), is_pressing);
     }
 }
@@ -218,20 +218,20 @@ async fn sorted_rows_become_a_file_only_where_they_replace_no_row() {
 #[tokio::test]
 async fn a_copy_reads_each_row_once_and_the_next_copy_only_what_has_changed() {
     let nodes = cluster(3, Conflict::Lww).await;
-    let (new, origin, other) = (&nodes[0], &nodes[1], &nodes[2]);
+    let (new, source, other) = (&nodes[0], &nodes[1], &nodes[2]);
     write_to_all(&nodes[1..], 0..20_000, 1).await;
-    other.service.run_session(&other.share(origin), Mode::Repair).await;
+    other.service.run_session(&other.share(source), Mode::Repair).await;
     let streaming = Streaming::new(Arc::clone(&new.service));
     let read = |node: &Node| node.engine.maintenance().stats().rows_read;
-    let (before, partitions) = ([origin, other].map(read), [0, 1, 2, 3, 4, 5, 6, 7]);
-    assert!(streaming.copy("app", origin.host, &partitions).await.is_whole);
-    origin.write([1], 2).await;
+    let (before, partitions) = ([source, other].map(read), [0, 1, 2, 3, 4, 5, 6, 7]);
+    assert!(streaming.copy("app", source.host, &partitions).await.is_whole);
+    source.write([1], 2).await;
     other.write([2], 2).await;
     assert!(streaming.copy("app", other.host, &partitions).await.is_whole);
-    let after = [origin, other].map(read);
+    let after = [source, other].map(read);
     assert!(after[0] - before[0] < 20_100 && after[1] - before[1] < 100, "{before:?} {after:?}");
     assert!(
-        new.rows() == origin.rows()
+        new.rows() == source.rows()
             && new.rows().contains(&(key(2).into(), cell_bytes(1, 2, "value")))
     );
 }
