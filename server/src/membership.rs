@@ -158,8 +158,11 @@ impl Membership {
         let mut member_since = None;
         let mut is_accepted = false;
         let mut predecessor = Predecessor::at_start(&self.cluster);
-        let (mut reported, mut was_ready) = (Vec::new(), false);
-        let (mut has_joined, mut is_weighed, mut asked_at) = (false, false, None);
+        let mut reported = Vec::new();
+        let mut was_ready = false;
+        let mut has_joined = false;
+        let mut is_weighed = false;
+        let mut asked_at = None;
         if self.cluster.snapshot().is_some_and(|it| it.member(self.cluster.me()).is_some()) {
             // Damage may have cost the record, and newer metadata may no longer list this node.
             self.note_joined().await;
@@ -183,7 +186,8 @@ impl Membership {
                 // Record this before listening: a node removed meanwhile must not rejoin.
                 has_joined = has_joined || self.note_joined().await;
             }
-            let (now, lacking) = (self.clock.now(), self.lacking_members());
+            let now = self.clock.now();
+            let lacking = self.lacking_members();
             if lacking > 0 {
                 // Restart the wait, because the missing members have not joined yet.
                 listens_since = now;
@@ -318,8 +322,10 @@ impl Membership {
 
     /// Returns an error message if this node has started among nodes of an unsupported release.
     fn outdated(&self) -> Option<String> {
-        let is_starting = **self.phase.load() != Phase::Member;
-        self.cluster.outdated_obstacle(self.clock.now()).filter(|_| is_starting)
+        if **self.phase.load() == Phase::Member {
+            return None;
+        }
+        self.cluster.outdated_obstacle(self.clock.now())
     }
 
     /// Returns an error message if this node requires a login, but the cluster has no roles yet.
@@ -363,8 +369,10 @@ impl Membership {
     /// Returns an error message if the other members refuse this node because its `cluster.name`
     /// has changed. Renaming the cluster on all nodes is allowed.
     fn wrong_name(&self) -> Option<String> {
-        let (snapshot, now) = (self.cluster.snapshot()?, self.clock.now());
-        let (was, is) = (&snapshot.value.name, &self.terms.name);
+        let snapshot = self.cluster.snapshot()?;
+        let now = self.clock.now();
+        let was = &snapshot.value.name;
+        let is = &self.terms.name;
         let refuses = |it: &Member| self.cluster.refusals().by_peer(it.internode, now).is_some();
         let is_cut_off = self.cluster.alive().len() == 1;
         (was != is && is_cut_off && snapshot.value.members.iter().any(refuses)).then(|| {
@@ -398,8 +406,10 @@ impl Membership {
     /// Returns the number of other members that are not live or that report newer metadata.
     fn silent_members(&self) -> usize {
         let Some(snapshot) = self.cluster.snapshot() else { return 0 };
-        let (alive, known_of) = (self.cluster.alive(), self.cluster.peer_metadata());
-        let (known, me) = (self.cluster.version(), self.cluster.me());
+        let alive = self.cluster.alive();
+        let known_of = self.cluster.peer_metadata();
+        let known = self.cluster.version();
+        let me = self.cluster.me();
         let is_silent = |member: &&Member| {
             let is_ahead = |peer: &PeerMetadata| Some(peer.version) > known;
             member.host != me
@@ -511,9 +521,12 @@ impl Membership {
     /// rows. For those, this returns `false` until a peer has responded.
     async fn check_retired(&self) -> bool {
         let identity = self.commits.store_identity();
+        let Some(retired) = identity.retired() else { return true };
         let runs = self.commits.runs();
-        let retired = identity.retired().filter(|_| runs.has_history());
-        let Some((retired, snapshot)) = retired.zip(self.cluster.snapshot()) else { return true };
+        if !runs.has_history() {
+            return true;
+        }
+        let Some(snapshot) = self.cluster.snapshot() else { return true };
         if snapshot.member(identity.host).is_some_and(|entry| entry.store == identity.store) {
             return true;
         }
@@ -573,10 +586,14 @@ impl Membership {
     /// Requests a share of the ring if this member should have one but does not. The first release
     /// gave no ring partitions to nodes that joined after the first keyspace was created.
     async fn ask_for_share(&self, asked_at: &mut Option<Instant>) {
-        let (me, now) = (self.cluster.me(), self.clock.now());
+        let me = self.cluster.me();
+        let now = self.clock.now();
         let Some(snapshot) = self.cluster.snapshot() else { return };
         let value = &snapshot.value;
-        let Some(member) = value.member(me).filter(|_| value.lacks_share(me)) else { return };
+        let Some(member) = value.member(me) else { return };
+        if !value.lacks_share(me) {
+            return;
+        }
         if asked_at.is_none_or(|at| now.saturating_duration_since(at) >= LOOK_PAUSE) {
             *asked_at = Some(now);
             let change = MetadataChange::Join(member.clone());
@@ -592,7 +609,8 @@ impl Membership {
     /// caller should retry.
     async fn ask_for_weight(&self) -> bool {
         let Some(snapshot) = self.cluster.snapshot() else { return false };
-        let (host, weight) = (self.cluster.me(), self.weight);
+        let host = self.cluster.me();
+        let weight = self.weight;
         if snapshot.value.weight_of(host) == weight {
             return true;
         }

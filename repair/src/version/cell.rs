@@ -140,8 +140,10 @@ impl Version {
     /// Decodes the cell. Returns `None` for any other version, and for a cell whose column was left
     /// out by a restore.
     pub fn cell(&self) -> Option<MergeCell<'_>> {
-        let VersionColumn { id, value, expiry } =
-            self.columns.iter().next().filter(|_| self.is_cell())?;
+        if !self.is_cell() {
+            return None;
+        }
+        let VersionColumn { id, value, expiry } = self.columns.iter().next()?;
         Some(MergeCell { column: id, expiry, content: decode(value)? })
     }
 

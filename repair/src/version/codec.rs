@@ -174,7 +174,8 @@ impl CausalContext {
     /// [`DecodeError`] if `bytes` is not an output of [`Self::encode`].
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let mut reader = Reader::new(bytes);
-        let (vector, mut spared) = (reader.vector()?, Vec::new());
+        let vector = reader.vector()?;
+        let mut spared = Vec::new();
         while !reader.is_empty() {
             spared.push(reader.dot(&vector)?);
         }

@@ -112,7 +112,8 @@ impl<'a> Iterator for VersionCursor<'a> {
     #[inline(always)]
     #[expect(clippy::inline_always, reason = "it runs for each cell, and its result is large")]
     fn next(&mut self) -> Option<StoredVersion<'a>> {
-        let (left, mut reader) = (self.header.count.checked_sub(1)?, self.reader.clone());
+        let left = self.header.count.checked_sub(1)?;
+        let mut reader = self.reader.clone();
         let version = reader.version(&self.header.vector).ok()?;
         let Dot { actor, counter } = version.dot;
         match &self.last {
@@ -141,7 +142,8 @@ pub(super) fn earliest_expiry(
         }
     };
     version.marker.into_iter().for_each(&mut note);
-    let (mut columns, mut last) = (Reader::new(version.columns), None);
+    let mut columns = Reader::new(version.columns);
+    let mut last = None;
     while !columns.is_empty() {
         let column = columns.column()?;
         if last.replace(column.id) >= Some(column.id) {

@@ -33,7 +33,8 @@ impl Siblings {
     ///
     /// A counter is a `bigint`. If it is out of that range, it has 16 bytes instead.
     pub fn fold(&self) -> Row {
-        let (mut row, mut counters) = (Row::default(), Counters::default());
+        let mut row = Row::default();
+        let mut counters = Counters::default();
         for version in self.versions() {
             let stamp = self.stamp_of(version);
             match (version.cell(), version.marker) {
@@ -95,7 +96,8 @@ impl Siblings {
     pub(crate) fn expiring_cells(&self) -> Vec<(i64, &Version)> {
         let expiring = |version: &'_ Version| match version.cell() {
             Some(cell) => cell.value().map(|_| cell.expiry),
-            None => version.marker.filter(|_| !version.is_cell()),
+            None if version.is_cell() => None,
+            None => version.marker,
         };
         if !self.versions().iter().any(|it| matches!(expiring(it), Some(Expiry::At(_)))) {
             return Vec::new();

@@ -18,15 +18,17 @@ const AHEAD_US_MAX: i64 = 86_400_000_000;
 /// client whose clock is behind the list's last stamp.
 const ACTOR_BITS: u32 = 20;
 
-/// Returns the stamp for the elements that `actor` adds to `column` at the write time `time`.
+/// Returns the stamp for the elements that `actor` adds to `column` at `write_time_us`.
 pub(super) fn list_stamp(
-    (row, records): (&Siblings, &Records<'_>),
+    row: &Siblings,
+    records: &Records<'_>,
     column: u32,
     origin: Option<&Origin>,
-    (actor, time): (Actor, i64),
+    actor: Actor,
+    write_time_us: i64,
 ) -> WriteStamp {
-    let mut timestamp =
-        origin.map_or(time, |it| it.timestamp_us.min(time.saturating_add(AHEAD_US_MAX)));
+    let latest_us = write_time_us.saturating_add(AHEAD_US_MAX);
+    let mut timestamp = origin.map_or(write_time_us, |it| it.timestamp_us.min(latest_us));
     for (version, cell) in row.cells().filter(|(_, cell)| cell.column == column) {
         let CellContent::Element { path, .. } = cell.content else { continue };
         let Some(taken) = list_time(path) else { continue };

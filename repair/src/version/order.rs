@@ -179,7 +179,10 @@ impl Version {
     }
 
     fn record_bytes(&self) -> Option<&[u8]> {
-        let column = self.columns.iter().next().filter(|_| self.is_cell())?;
+        if !self.is_cell() {
+            return None;
+        }
+        let column = self.columns.iter().next()?;
         (column.id == RECORD_COLUMN).then_some(column.value)
     }
 
@@ -247,7 +250,8 @@ impl<'a> Records<'a> {
     /// Returns the warnings about the order of a statement and those in the same places.
     pub(super) fn warnings(&self, origin: &Origin, scope: &Scope) -> WriteWarnings {
         let warning = |it: &Record<'_>| {
-            origin.warning_after(&it.origin).filter(|_| scope.overlaps(&it.scope))
+            let warning = origin.warning_after(&it.origin)?;
+            scope.overlaps(&it.scope).then_some(warning)
         };
         self.0.iter().filter_map(warning).collect()
     }

@@ -78,8 +78,11 @@ impl Origin {
 
     /// Returns a warning if the clocks leave open whether this write was sent before `executed`.
     pub fn warning_after(&self, executed: &Self) -> Option<WriteWarning> {
-        let (own, other) =
-            self.clock.zip(executed.clock).filter(|_| executed.has_later_timestamp(self))?;
+        let own = self.clock?;
+        let other = executed.clock?;
+        if !executed.has_later_timestamp(self) {
+            return None;
+        }
         if !executed.overtakes(self) {
             return Some(WriteWarning::ClockBehind);
         }

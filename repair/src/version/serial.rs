@@ -49,7 +49,8 @@ pub fn stamp_serial(
 ) -> Result<Stamped, StampError> {
     write.context = row.vector().clone();
     write.spared.clear();
-    let (epochs, rule) = (SerialEpoch(actor.epoch), SerialRule { write_time_us: write.write_time });
+    let epochs = SerialEpoch(actor.epoch);
+    let rule = SerialRule { write_time_us: write.write_time };
     stamp(Some(row), write, &mut Minter { store: actor.store, epochs, rule })
 }
 
@@ -65,7 +66,8 @@ pub fn rename_legacy_serial(stored: Bytes, source: Actor) -> Result<Bytes, Decod
     if Siblings::decode_vector(&stored)?.counter(Actor::LEGACY_SERIAL) == 0 {
         return Ok(stored);
     }
-    let (row, actor) = (Siblings::decode(&stored)?, Actor { epoch: !source.epoch, ..source });
+    let row = Siblings::decode(&stored)?;
+    let actor = Actor { epoch: !source.epoch, ..source };
     let rename =
         |dot: Dot| if dot.actor == Actor::LEGACY_SERIAL { Dot { actor, ..dot } } else { dot };
     let versions = row.versions().iter().map(|it| Version { dot: rename(it.dot), ..it.clone() });
@@ -153,7 +155,8 @@ mod tests {
 
     #[test]
     fn a_conditional_write_replaces_all_versions_that_were_read() {
-        let (a, b) = (dot(1, 1, 1), dot(2, 1, 1));
+        let a = dot(1, 1, 1);
+        let b = dot(2, 1, 1);
         let before = row([a, b], [version(a, "a"), version(b, "b")]);
         let after = inserted(&before, 100);
         let mut merged = before;
@@ -199,7 +202,8 @@ mod tests {
     #[test]
     fn renamed_rows_of_earlier_releases_supersede_only_those_of_their_own_table() {
         let legacy = |row: &Siblings, time| inserted_by(Actor::LEGACY_SERIAL, row, time);
-        let (source, first) = (actor(1, 1, 1), legacy(&Siblings::default(), 200));
+        let source = actor(1, 1, 1);
+        let first = legacy(&Siblings::default(), 200);
         let restored = renamed(&first, source);
         for (time, both) in [(100, [200, 100]), (300, [300, 200])] {
             let other = legacy(&Siblings::default(), time);

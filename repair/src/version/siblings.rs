@@ -215,7 +215,8 @@ impl Siblings {
     /// replica that had dropped a shard without getting its reset would count wrongly.
     pub(crate) fn cut(&self, bytes_max: usize) -> Vec<Self> {
         let first = Self { removed_at: self.removed_at, ..Self::default() };
-        let (mut parts, mut bytes) = (vec![first], 0);
+        let mut parts = vec![first];
+        let mut bytes = 0;
         let mut rest: BTreeMap<_, _> = self.vector.dots().map(|dot| (dot.actor, dot)).collect();
         let actors = self.versions.chunk_by(|one, next| one.dot.actor == next.dot.actor);
         let (with_resets, others): (Vec<_>, Vec<_>) =

@@ -139,10 +139,10 @@ impl<'a> Skipped<'a> {
         reaches.sort_unstable();
         let reaches = reaches.as_slice();
         Self::split(stored, cursor, |version| {
-            let column = Reader::new(version.columns).column().ok();
-            let Some(column) = column.filter(|_| version.marker == Some(CELL_MARKER)) else {
+            if version.marker != Some(CELL_MARKER) {
                 return false;
-            };
+            }
+            let Ok(column) = Reader::new(version.columns).column() else { return false };
             let rest = &reaches[reaches.partition_point(|it| it.0 < column.id)..];
             let widest = rest.first().filter(|it| it.0 == column.id).map(|it| &it.1);
             match (cell::decode(column.value), widest) {
@@ -162,13 +162,15 @@ impl<'a> Skipped<'a> {
         stored: Option<&Bytes>,
         incoming: &'a EncodedRow,
     ) -> Option<(Option<Siblings>, Siblings, Self)> {
-        let (bytes, cursor) = (incoming.as_bytes(), incoming.cursor());
+        let bytes = incoming.as_bytes();
+        let cursor = incoming.cursor();
         let Some(stored) = stored else {
             let (theirs, skipped) = Self::split(bytes, cursor, is_cell_or_marker)?;
             return Some((None, theirs, skipped));
         };
         let mut own = VersionCursor::new(unseal(stored).ok()?)?;
-        let (mut next, mut others) = (own.next(), Vec::new());
+        let mut next = own.next();
+        let mut others = Vec::new();
         let (theirs, skipped) = Self::split(bytes, cursor, |version| {
             while let Some(earlier) = next.take_if(|it| it.dot < version.dot) {
                 others.push(earlier.decode(stored));
@@ -191,9 +193,11 @@ impl<'a> Skipped<'a> {
         mut cursor: VersionCursor<'a>,
         mut skips: impl FnMut(&StoredVersion<'_>) -> bool,
     ) -> Option<(Siblings, Self)> {
-        let (content, vector) = (cursor.rest(), cursor.vector().clone());
+        let content = cursor.rest();
+        let vector = cursor.vector().clone();
         let mut skipped = Self { content, vector, ..Self::default() };
-        let (mut versions, mut start) = (Vec::new(), 0);
+        let mut versions = Vec::new();
+        let mut start = 0;
         while let Some(version) = cursor.next() {
             let end = content.len() - cursor.rest().len();
             if skips(&version) {
@@ -231,7 +235,8 @@ impl<'a> Skipped<'a> {
             return bytes.extend_from_slice(run);
         }
         while !run.is_empty() {
-            let (mut behind_index, mut behind) = (Reader::new(run), Reader::new(run));
+            let mut behind_index = Reader::new(run);
+            let mut behind = Reader::new(run);
             let is_read = behind_index.number().is_ok() && behind.version(&self.vector).is_ok();
             assert!(is_read, "the run has been read before");
             run = behind.rest();

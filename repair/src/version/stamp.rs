@@ -156,18 +156,18 @@ pub fn stamp_after<E: EpochSource, R: ActorRule>(
     }
     match &write.change {
         Change::Insert { columns, marker } => {
-            put(before, known, (write, own), (Some(*marker), columns.clone()), minter)
+            put(before, known, write, own, Some(*marker), columns.clone(), minter)
         }
         Change::Update(changes) => {
-            let made = update(before, changes, write, own)?;
-            put(before, known, (write, own), made, minter)
+            let (marker, columns) = update(before, changes, write, own)?;
+            put(before, known, write, own, marker, columns, minter)
         }
         Change::Upsert { changes, marker } => {
             let (_, columns) = update(before, changes, write, own)?;
-            put(before, known, (write, own), (Some(*marker), columns), minter)
+            put(before, known, write, own, Some(*marker), columns, minter)
         }
-        Change::Remove => remove(before, known, (write, own), minter),
-        Change::Cells(cells) => stamp_cells(local, (write, cells), own, minter),
+        Change::Remove => remove(before, known, write, own, minter),
+        Change::Cells(cells) => stamp_cells(local, write, cells, own, minter),
     }
 }
 
@@ -175,8 +175,10 @@ pub fn stamp_after<E: EpochSource, R: ActorRule>(
 fn put<E: EpochSource, R: ActorRule>(
     before: &Siblings,
     known: Option<&VersionVector>,
-    (write, own): (&Write, &[Dot]),
-    (marker, columns): (Option<Expiry>, Columns),
+    write: &Write,
+    own: &[Dot],
+    marker: Option<Expiry>,
+    columns: Columns,
     minter: &mut Minter<E, R>,
 ) -> Result<Stamped, StampError> {
     let mut row = before.clone();
@@ -229,7 +231,8 @@ fn bytes_of(row: &Siblings) -> usize {
 fn remove<E: EpochSource, R: ActorRule>(
     before: &Siblings,
     known: Option<&VersionVector>,
-    (write, own): (&Write, &[Dot]),
+    write: &Write,
+    own: &[Dot],
     minter: &mut Minter<E, R>,
 ) -> Result<Stamped, StampError> {
     let mut row = before.clone();

@@ -75,7 +75,8 @@ type NewVersion = (Expiry, Columns);
 
 pub(super) fn stamp_cells<E: EpochSource, R: ActorRule>(
     local: Option<&Siblings>,
-    (write, cells): (&Write, &CellWrite),
+    write: &Write,
+    cells: &CellWrite,
     own: &[Dot],
     minter: &mut Minter<E, R>,
 ) -> Result<Stamped, StampError> {
@@ -125,7 +126,7 @@ pub(super) fn stamp_cells<E: EpochSource, R: ActorRule>(
         }
     }
     // A sweep leaves the cells of its own batch, which still need their records.
-    let ordered = ordered.filter(|_| !statement.is_sweep());
+    let ordered = if statement.is_sweep() { None } else { ordered };
     let now_us = cells.origin.map_or(write.now, |origin| origin.arrived_us);
     kept.extend(statement.records.kept(ordered.as_ref().map(|(it, scope)| (*it, scope)), now_us));
     let mut versions = Vec::with_capacity(kept.len() + new.len());
@@ -192,7 +193,10 @@ impl<'a> Statement<'a> {
 
     fn scope(&self) -> Scope {
         let mut scope = Scope::new(self.cells.row);
-        for it in self.effects.iter().filter(|_| self.cells.row != RowEdit::Delete) {
+        if self.cells.row == RowEdit::Delete {
+            return scope;
+        }
+        for it in &self.effects {
             let paths = it.elements.keys().map(AsRef::as_ref);
             scope.add(it.column, it.is_cleared, !it.pushed.is_empty(), paths);
         }
@@ -359,8 +363,7 @@ impl<'a> Statement<'a> {
         };
         let counts = self.counters.counts();
         for effect in &self.effects {
-            let place =
-                || list_stamp((self.row, &self.records), effect.column, origin, (actor, time));
+            let place = || list_stamp(self.row, &self.records, effect.column, origin, actor, time);
             effect.each_cell(place, &mut add);
             if let Some(delta) = effect.delta {
                 let before = counts.get(&effect.column).map_or(0, |count| count.value);
@@ -371,7 +374,10 @@ impl<'a> Statement<'a> {
                 add(effect.column, CellContent::Shard { total });
             }
         }
-        for version in replaced.iter().filter(|_| self.cells.has_counters) {
+        if !self.cells.has_counters {
+            return Ok(new);
+        }
+        for version in replaced {
             if let Some(MergeCell { column, content: CellContent::Shard { total }, .. }) =
                 version.cell()
                 && self.counters.is_counting(column, version.dot.actor)
@@ -415,7 +421,8 @@ impl<'a> ColumnEffect<'a> {
         for edit in edits {
             match edit {
                 CellEdit::PutAt { index, value } => {
-                    let (column, len) = (self.column, list.len());
+                    let column = self.column;
+                    let len = list.len();
                     let found = usize::try_from(*index).ok().and_then(|at| list.get(at));
                     let (path, _) =
                         found.ok_or(StampError::ListIndex { column, index: *index, len })?;

@@ -128,7 +128,7 @@ async fn serve_checked(
         identify(state, caller, asked).await.and_then(|it| authorize(state, caller, asked, &it))
     };
     again.inspect_err(|refusal| audit_refusal(&target(&head, &body), refusal))?;
-    let command = AuditedCommand::begin(&state.audit, actor.clone(), client, (&head, &body));
+    let command = AuditedCommand::begin(&state.audit, actor.clone(), client, &head, &body);
     Ok(command.finish(next.run(Request::from_parts(head, body.into())).await).await)
 }
 
@@ -146,8 +146,10 @@ async fn short(body: Body) -> Bytes {
 async fn identify(state: &AdminState, caller: &Caller, asked: &Asked) -> Result<Login, Refusal> {
     let Some(security) = &state.security else { return Ok(Login::default()) };
     let Some(header) = &asked.authorization else {
-        let presented = caller.certificate.as_ref().filter(|_| security.stage() != Stage::Open);
-        let Some(presented) = presented else { return Ok(Login::default()) };
+        let Some(presented) = &caller.certificate else { return Ok(Login::default()) };
+        if security.stage() == Stage::Open {
+            return Ok(Login::default());
+        }
         let login = security.log_in_by_certificate(presented, caller.address.ip());
         return login.map(|(login, _)| login).map_err(|why| Refusal(StatusCode::UNAUTHORIZED, why));
     };

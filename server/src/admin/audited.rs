@@ -46,7 +46,8 @@ impl<'a> AuditedCommand<'a> {
         audit: &'a Audit,
         actor: Actor,
         client: IpAddr,
-        (head, body): (&Parts, &[u8]),
+        head: &Parts,
+        body: &[u8],
     ) -> Self {
         let is_repeated = REPEATED.contains(&head.uri.path());
         let outcome = Some("unknown: the connection was closed first".to_owned());

@@ -69,7 +69,9 @@ async fn attempt<T: Serialize>(
         state.backups.record_attempt("backup started".to_owned()).await;
     }
     let outcome = work.await;
-    if let Some(error) = outcome.as_ref().err().filter(|_| is_recorded) {
+    if let Some(error) = outcome.as_ref().err()
+        && is_recorded
+    {
         state.backups.record_attempt(format!("backup failed: {error}")).await;
     }
     respond(outcome)

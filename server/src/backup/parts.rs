@@ -274,7 +274,9 @@ impl BackupParts {
         let mut copies: BTreeMap<Bytes, Vec<(usize, Bytes)>> = BTreeMap::new();
         let mut horizon: Option<Bytes> = None;
         for (at, (rows, has_more)) in pages {
-            if let Some((last, _)) = rows.last().filter(|_| has_more) {
+            if let Some((last, _)) = rows.last()
+                && has_more
+            {
                 horizon = Some(horizon.map_or(last.clone(), |known| known.min(last.clone())));
             }
             for (key, row) in rows {

@@ -106,7 +106,9 @@ impl Backups {
         let storage = Storage::Folder { folder, resume };
         let taken = self.take_at(&snapshot, &members, backup, storage).await?;
         let taken_us = taken.parts.iter().map(|part| part.taken_us).min();
-        if let Some(taken_us) = taken_us.filter(|_| members.len() == snapshot.value.members.len()) {
+        if let Some(taken_us) = taken_us
+            && members.len() == snapshot.value.members.len()
+        {
             self.record_success(taken_us).await;
         }
         Ok(taken)

@@ -144,7 +144,9 @@ impl Coordinator {
     /// Chooses the connection for a request, and adds the limit to a large read. A forwarded write
     /// waits for other nodes, so it must not fill the connection that they need.
     fn route(&self, request: PeerRequest, body: &Body) -> (Class, PeerRequest) {
-        if let Some(limit) = self.limit.filter(|_| request.is_read()) {
+        if let Some(limit) = self.limit
+            && request.is_read()
+        {
             let read = encode(&request);
             let (bytes_max, known) = (limit as u64, Bytes::new());
             return (Class::LargeRows, PeerRequest::ReadLarge { bytes_max, known, read });

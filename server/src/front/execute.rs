@@ -245,12 +245,14 @@ impl Front {
                     let now_us = page.now_us();
                     let found = Box::pin(coordinator.read_view(&read, view, now_us, deadline));
                     found.await.map(|rows| Some(RangePage::from(rows)))
-                } else if let Some(it) = search.as_ref().filter(|_| may_search) {
+                } else if let Some(it) = search.as_ref()
+                    && may_search
+                {
                     let found = Box::pin(coordinator.read_matching(&read, it, deadline)).await;
                     found.map(|rows| rows.map(RangePage::from))
                 } else if searches.is_empty()
                     && let Some(found) =
-                        joiner.read(page, (&read, rows_max), coordinator, deadline).await
+                        joiner.read(page, &read, rows_max, coordinator, deadline).await
                 {
                     found.map(Some)
                 } else {

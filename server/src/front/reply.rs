@@ -114,7 +114,7 @@ fn write_done(
         _ => {}
     }
     let has_fixed_columns = !matches!(done.outcome, Outcome::Conditional(_));
-    let known_columns = context.known_columns.as_deref().filter(|_| has_fixed_columns);
+    let known_columns = if has_fixed_columns { context.known_columns.as_deref() } else { None };
     let mut warnings = Cow::from(&done.warnings);
     if let Outcome::Row { answer, key, row } = &done.outcome
         && let Some(warning) = answer.warning(key, row)

@@ -36,7 +36,8 @@ impl RoundJoiner {
     pub(super) async fn read(
         &mut self,
         page: &mut PageOp,
-        (next, rows_max): (&RangeRead, u32),
+        next: &RangeRead,
+        rows_max: u32,
         coordinator: &Coordinator,
         deadline: Instant,
     ) -> Option<Result<RangePage, ReadError>> {

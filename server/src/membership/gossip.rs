@@ -377,7 +377,7 @@ impl Watcher {
             if let Some(conflict) = state.get(CONFLICT_KEY) {
                 self.cluster.note_default_conflict(host, conflict);
             }
-            let obstacle = state.get(OBSTACLE_KEY).filter(|_| host != self.cluster.me());
+            let obstacle = if host == self.cluster.me() { None } else { state.get(OBSTACLE_KEY) };
             self.note_obstacle(address, obstacle.unwrap_or_default());
             self.cluster.note_features(host, Features::from_gossip(|key| state.get(key)));
             self.cluster.note_generation(host, node.generation_id);
@@ -420,7 +420,8 @@ impl Watcher {
     }
 
     fn note_obstacle(&self, address: SocketAddr, obstacle: &str) {
-        let (refusals, kind) = (self.cluster.refusals(), RefusalKind::CannotRegister);
+        let refusals = self.cluster.refusals();
+        let kind = RefusalKind::CannotRegister;
         // `starling status` would direct a command in backticks at this node instead of that one.
         let obstacle = &obstacle.replace('`', "'");
         if obstacle.is_empty() {

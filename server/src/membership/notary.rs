@@ -55,7 +55,8 @@ impl Notary {
 ///
 /// It prefers a peer in another rack, which is less likely to restart together with this node.
 pub async fn deposit(peers: &Peers, commits: &CommitHandle, random: &Random) {
-    let (cluster, alive) = (&peers.cluster, peers.cluster.alive());
+    let cluster = &peers.cluster;
+    let alive = peers.cluster.alive();
     let Some(snapshot) = cluster.snapshot() else { return };
     let Some(me) = snapshot.member(cluster.me()) else { return };
     let members = snapshot.value.members.iter();
@@ -96,7 +97,8 @@ mod tests {
 
     #[test]
     fn only_the_latest_ticket_of_a_member_is_approved_and_only_once() {
-        let (notary, cluster) = (Notary::default(), Cluster::new(member(1).host));
+        let notary = Notary::default();
+        let cluster = Cluster::new(member(1).host);
         cluster.install(Snapshot::new(formed()).unwrap());
         let accept = |(node, number)| notary.accept(&cluster, member(node).host, number);
         assert_eq!([(2, 7), (2, 8), (99, 8)].map(accept), [true, true, false]);

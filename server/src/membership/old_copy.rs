@@ -84,7 +84,7 @@ impl Witness {
                 return Ok(false);
             }
             let too_old = |&key: &(u32, u32)| {
-                let table = current_table(snapshot, key)?;
+                let table = current_table(snapshot, key.0, key.1)?;
                 // Before a survey, every ring partition with another replica must wait.
                 let verdicts = self.verdicts(snapshot, table, &Health::new());
                 let is_too_old = self.exceeds(copy.lost, snapshot.value.waits.of(table.id))
@@ -120,7 +120,7 @@ impl Witness {
         let ring = snapshot.ring.partitions();
         let mut ranges = Vec::new();
         let mut kept = Vec::new();
-        for table in refused.keys().filter_map(|key| current_table(&snapshot, *key)) {
+        for table in refused.keys().filter_map(|&(id, epoch)| current_table(&snapshot, id, epoch)) {
             let verdicts = self.verdicts(&snapshot, table, &health);
             let undecided = self.occupied(&snapshot, table, &verdicts, OldRowsVerdict::Wait);
             if !undecided.is_empty() {
@@ -234,6 +234,6 @@ impl Witness {
     }
 }
 
-fn current_table(snapshot: &Snapshot, (id, epoch): (u32, u32)) -> Option<&Table> {
+fn current_table(snapshot: &Snapshot, id: u32, epoch: u32) -> Option<&Table> {
     snapshot.table_by_id(TableId(id)).filter(|table| table.epoch == epoch).map(|it| &**it)
 }

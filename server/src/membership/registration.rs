@@ -63,13 +63,15 @@ impl Membership {
 
     /// Fails if this node has reformed a cluster of one, and peers know that the cluster had grown.
     pub(super) async fn check_reform(&self, snapshot: &Snapshot) -> Result<(), DirectoryRefused> {
-        let is_alone = self.is_only_member() && self.proposals.has_reformed_alone(&snapshot.value);
+        if !self.is_only_member() || !self.proposals.has_reformed_alone(&snapshot.value) {
+            return Ok(());
+        }
         // If the others have reformed too, their generation can be the higher one.
         let grown = self.cluster.refused_metadata().filter(|refused| {
             refused.value.members.len() > 1 && refused.objection != Objection::Unconfirmed
         });
         let peer = self.cluster.refused_by().or(grown.map(|refused| refused.from));
-        let Some(peer) = peer.filter(|_| is_alone) else { return Ok(()) };
+        let Some(peer) = peer else { return Ok(()) };
         let reason = format!(
             "this data directory is a copy from before the cluster grew, and {peer} has newer \
              metadata. Reform the seeds there if its status says so. Then move the \
@@ -129,7 +131,8 @@ fn has_lost_only_voter(snapshot: &Snapshot, member: &Member) -> bool {
 /// They determine replica placement, so they must not change once there can be rows.
 fn check_location_change(snapshot: &Snapshot, known: &Member, member: &Member) -> Option<String> {
     let place = |member: &Member| format!("{} / {}", member.datacenter, member.rack);
-    let (was, is) = (place(known), place(member));
+    let was = place(known);
+    let is = place(member);
     (was != is && !snapshot.keyspaces.is_empty()).then(|| {
         format!(
             "this node is registered in {was} and configured as {is}: its rows would have to move"

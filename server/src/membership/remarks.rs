@@ -41,10 +41,15 @@ impl<'a> MembershipWarnings<'a> {
             let has_lost_vote = self.votes(old) && !self.votes(new);
             [Some(place), has_lost_vote.then(|| lost_vote(old.store, new))]
         });
-        // While the cluster is forming, some seeds have not registered yet.
-        let votes = self.unheld_votes().zip(self.without_vote()).filter(|_| self.value.is_formed());
+        let votes = self.unheld_votes().zip(self.without_vote());
         let votes = votes.map(|(old, new)| lost_vote(old, new));
-        self.own_share().into_iter().chain(successors.flatten()).chain(votes).collect()
+        let mut remarks: Vec<_> =
+            self.own_share().into_iter().chain(successors.flatten()).collect();
+        // While the cluster is forming, some seeds have not registered yet.
+        if self.value.is_formed() {
+            remarks.extend(votes);
+        }
+        remarks
     }
 
     /// Returns warnings about seeds and keyspaces that no longer match the membership.
@@ -194,7 +199,8 @@ mod tests {
     /// Returns the warnings of member 2, given the live members and with member 1 as the only seed.
     fn remarks(value: &ClusterMetadata, alive: &[u128]) -> Vec<String> {
         let seed = Seed { address: member(1).internode, host: None };
-        let (alive, seeds) = (alive.iter().copied().map(host), [("one:7000".to_owned(), seed)]);
+        let alive = alive.iter().copied().map(host);
+        let seeds = [("one:7000".to_owned(), seed)];
         let remarks = MembershipWarnings {
             value,
             me: host(2),

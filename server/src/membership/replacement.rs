@@ -110,7 +110,9 @@ impl Membership {
         };
         let reason =
             reason.or_else(|| awaits_name.then(|| "recording this node's name".to_owned()));
-        if let Some(news) = reason.as_ref().filter(|_| reason != self.cluster.replacement_wait()) {
+        if let Some(news) = &reason
+            && reason != self.cluster.replacement_wait()
+        {
             tracing::info!("not ready: {news}");
         }
         self.cluster.set_replacement_wait(reason);
@@ -147,8 +149,8 @@ impl Membership {
     /// Returns whether the metadata is current. A node with `join` records no name.
     async fn record_name(&self, value: &ClusterMetadata) -> bool {
         let me = self.cluster.me();
-        let name =
-            self.replacement.name.clone().filter(|_| self.replacement.mode != OnEmptyDisk::Join);
+        let may_replace = self.replacement.mode != OnEmptyDisk::Join;
+        let name = if may_replace { self.replacement.name.clone() } else { None };
         if value.name_of(me) == name.as_deref() {
             return true;
         }
@@ -182,7 +184,7 @@ impl Membership {
 
     async fn follow_recorded(&self, value: &ClusterMetadata, old: HostId) -> Option<String> {
         let mode = self.replacement.mode;
-        let Some(old) = value.member(old).filter(|_| !value.is_lost(old)) else {
+        let Some(old) = value.member(old).filter(|old| !value.is_lost(old.host)) else {
             return (mode != OnEmptyDisk::Join).then(|| STREAMING.to_owned());
         };
         if mode == OnEmptyDisk::Join || self.responds(old).await {

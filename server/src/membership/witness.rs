@@ -118,7 +118,8 @@ impl PlaceExchange for Witness {
             return None;
         }
         self.advance();
-        let kept = presented.filter(|_| is_in_doubt(self.engine.as_ref()));
+        let is_kept = presented.is_some() && is_in_doubt(self.engine.as_ref());
+        let kept = if is_kept { presented } else { None };
         (!runs.is_refused()).then(|| kept.unwrap_or_else(|| self.report()))
     }
 
@@ -177,7 +178,8 @@ impl Witness {
     /// Stores the places of the peers and this store's time.
     pub async fn save(&self) -> Result<(), CommitError> {
         self.advance();
-        let (runs, places) = (self.commits.runs(), self.commits.peer_places());
+        let runs = self.commits.runs();
+        let places = self.commits.peer_places();
         runs.note_stored(self.commits.commit(Save(Arc::clone(runs), Arc::clone(places))).await?);
         Ok(())
     }
@@ -200,9 +202,11 @@ impl Witness {
         wait: Duration,
     ) -> Result<(), HostId> {
         // A stalled member must not make each of the waiting callers wait for another timeout.
-        let (me, turn) = (self.cluster.me(), self.state.refreshed_us.lock());
+        let me = self.cluster.me();
+        let turn = self.state.refreshed_us.lock();
         let mut refreshed_us = tokio::time::timeout(ANSWER_MAX * 2, turn).await.map_err(|_| me)?;
-        let (now_us, alive) = (self.clock.wall_us(), self.cluster.alive());
+        let now_us = self.clock.wall_us();
+        let alive = self.cluster.alive();
         refreshed_us.retain(|_, at| Duration::from_micros(now_us.abs_diff(*at)) < wait / 4);
         let is_stale =
             |member: &&Member| member.host != me && !refreshed_us.contains_key(&member.host);
@@ -320,7 +324,8 @@ impl Witness {
     /// isolation must not make its rows look younger.
     fn advance(&self) {
         let Some(snapshot) = self.cluster.snapshot() else { return };
-        let (me, alive) = (self.cluster.me(), self.cluster.alive());
+        let me = self.cluster.me();
+        let alive = self.cluster.alive();
         let is_reached = |host| host != me && (alive.contains(&host) || self.has_met(host));
         let members = &snapshot.value.members;
         if members.len() == 1 || members.iter().any(|member| is_reached(member.host)) {

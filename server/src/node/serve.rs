@@ -278,7 +278,7 @@ async fn open(
     let fresh = {
         // A new store draws its host id first.
         let is_new = !path.join(store::identity::NAME).exists();
-        let mut host = config.testing.host_id.filter(|_| is_new);
+        let mut host = if is_new { config.testing.host_id } else { None };
         move || host.take().map_or_else(&fresh, |host| host.as_u128())
     };
     let open = move || store::open(&path, &options, &mut { fresh });

@@ -123,8 +123,11 @@ impl Peers {
         call: &Call<R>,
         timeout: Duration,
     ) -> Result<R, CallFailure> {
-        let member = snapshot.member(host).filter(|_| self.cluster.alive().contains(&host));
-        self.call(member.ok_or(CallFailure::Down)?, call, timeout).await
+        let member = snapshot.member(host).ok_or(CallFailure::Down)?;
+        if !self.cluster.alive().contains(&host) {
+            return Err(CallFailure::Down);
+        }
+        self.call(member, call, timeout).await
     }
 
     /// Like [`Self::call`], but returns the whole reply, with the peer's identity and epoch.

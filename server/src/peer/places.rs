@@ -45,7 +45,8 @@ pub trait PlaceExchange: Send + Sync {
 /// if the connection must be closed.
 pub(super) async fn exchange(
     local: &dyn Handshake,
-    (peer, body): (&Hello, &[u8]),
+    peer: &Hello,
+    body: &[u8],
     frames: &mut FramedRead<Reader, FrameDecoder>,
     writer: &mut Writer,
 ) -> Option<()> {

@@ -400,7 +400,7 @@ impl Proposals {
     ) -> Outcome {
         let snapshot = self.cluster.snapshot().ok_or(ProposeFailure::NotFormed)?;
         let IdentifiedChange { id, change, replaces, author } = named;
-        let author = author.filter(|_| needs_membership(&change));
+        let author = if needs_membership(&change) { author } else { None };
         let (proposer, steps) = Proposer::change(snapshot.value.clone(), id, self.terms());
         let make = |current: Option<ClusterMetadata>, _| match current {
             Some(current) if replaces.as_ref().is_some_and(|it| !current.members.contains(it)) => {

@@ -38,7 +38,8 @@ pub struct HandedEntries {
 pub(super) fn log_row(
     txn: &mut WriteTxn<'_>,
     cause: Cause,
-    (key, value): (&[u8], &[u8]),
+    key: &[u8],
+    value: &[u8],
     is_changed: bool,
 ) {
     let Some((log, snapshot)) = txn.log_of(key) else { return };

@@ -199,7 +199,7 @@ impl ReplicaIndexes<'_> {
                 self.find_nearest(&index, it, &search.ranges, keys_max, is_wanted)?
             }
         };
-        Ok(found.filter(|_| !index.is_retired()))
+        Ok(if index.is_retired() { None } else { found })
     }
 
     fn find_terms(
@@ -236,7 +236,7 @@ impl ReplicaIndexes<'_> {
                 break;
             }
             let is_candidate =
-                has_term(index, &mut check, (&key, &entry[..]), |it| search.contains(it));
+                has_term(index, &mut check, &key, &entry[..], |it| search.contains(it));
             keys.extend(is_candidate.then_some(key));
         }
         Ok(Some(Candidates { keys, frontier, next_score: None }))
@@ -276,7 +276,8 @@ impl ReplicaIndexes<'_> {
 fn has_term(
     index: &LocalIndex,
     check: &mut RowCheck<'_, impl Fn(&[u8]) -> Result<Option<Bytes>, EngineError>>,
-    (key, entry): (&Bytes, &[u8]),
+    key: &Bytes,
+    entry: &[u8],
     is_wanted: impl Fn(&[u8]) -> bool,
 ) -> bool {
     let matches_at = |value: &Bytes, now_us: i64| {

@@ -264,7 +264,9 @@ impl<F: FnOnce(StoreId) -> bool + Send + 'static> Mutation for Voting<F> {
             Vote::Accept { proposal, is_established, progress, commits } => {
                 state.release(proposal.ballot, &progress);
                 state.accept(proposal, is_established && cancels)?;
-                if let Some(apply) = self.apply.filter(|_| commits) {
+                if let Some(apply) = self.apply
+                    && commits
+                {
                     apply.run(txn).map_err(VoteFailure::Write)?;
                 }
             }

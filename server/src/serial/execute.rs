@@ -150,7 +150,7 @@ impl Serial {
             Ok(commits) => {
                 for (waiting, verdict) in evaluated {
                     let is_applied = matches!(verdict, Ok(SerialOutcome::Applied { .. }));
-                    let commits = commits.clone().filter(|_| is_applied);
+                    let commits = if is_applied { commits.clone() } else { None };
                     waiting.answer(verdict.map(|verdict| (verdict, commits)));
                 }
                 Vec::new()
@@ -250,7 +250,7 @@ impl Serial {
         let is_logged = group.snapshot.value.change_logs.of(group.table.id).is_some();
         for waiting in statements {
             // A proposal has one value for each row, and each write needs an event of its own.
-            let plan = waiting.statement.plan().filter(|_| is_logged);
+            let plan = if is_logged { waiting.statement.plan() } else { None };
             let may_overwrite = plan.is_some_and(|plan| found.has_written_any(plan.rows()));
             // Once a statement waits, all later ones do, which keeps their order.
             if bytes > SHARED_BYTES_MAX || may_overwrite || !rest.is_empty() {

@@ -225,7 +225,7 @@ impl Serial {
         deadline: Instant,
     ) -> Result<SerialOutcome, SerialError> {
         let unknown = SerialError::NoResponse { required: group.quorum() };
-        match self.call((to, Class::Rows), PeerRequest::Conditional, body, deadline).await {
+        match self.call(to, Class::Rows, PeerRequest::Conditional, body, deadline).await {
             Ok(Some(body)) => postcard::from_bytes(&body).unwrap_or(Err(unknown)),
             Ok(None) => Err(SerialError::Declined(Failure::NotReady)),
             // A lost read can go to another proposer, but a lost write may have been applied.

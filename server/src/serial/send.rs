@@ -60,7 +60,7 @@ impl Serial {
             || (matches!(message.request, Request::Read { .. })
                 && self.replica.expects_large_row(table));
         let class = Class::of_rows(is_large);
-        let call = self.call((host, class), PeerRequest::Paxos, body, self.step_deadline());
+        let call = self.call(host, class, PeerRequest::Paxos, body, self.step_deadline());
         async move {
             let reply = call.await.ok().flatten().and_then(|it| postcard::from_bytes(&it).ok());
             (host, reply.unwrap_or(Err(Failure::Uncertain)))
@@ -118,7 +118,8 @@ impl Serial {
     /// if the node refused the request. It also fetches newer metadata that the node has.
     pub(super) fn call(
         &self,
-        (host, class): (HostId, Class),
+        host: HostId,
+        class: Class,
         request: PeerRequest,
         body: Bytes,
         deadline: Instant,

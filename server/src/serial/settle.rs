@@ -141,10 +141,8 @@ impl Serial {
             } else if self.is_reachable(host) {
                 let request = PeerRequest::PaxosGroups;
                 let deadline = self.step_deadline();
-                let body = self
-                    .call((host, Class::Rows), request, Bytes::new(), deadline)
-                    .await
-                    .ok()??;
+                let body =
+                    self.call(host, Class::Rows, request, Bytes::new(), deadline).await.ok()??;
                 postcard::from_bytes(&body).ok()
             } else {
                 None

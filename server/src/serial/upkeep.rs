@@ -86,7 +86,9 @@ impl Serial {
             Ok((proposals, obsolete, damaged))
         });
         let (proposals, mut obsolete, damaged) = scanned.await.unwrap_or_default();
-        if let Some(group) = damaged.filter(|_| !was_fenced) {
+        if let Some(group) = damaged
+            && !was_fenced
+        {
             self.recover_store(group).await;
         }
         obsolete.truncate(FORGET_MAX);

@@ -241,7 +241,8 @@ impl LocalLogs {
 
     pub(super) fn append(
         &self,
-        (pending, batch): (&mut Heads, &mut Batch),
+        pending: &mut Heads,
+        batch: &mut Batch,
         id: LocalLogId,
         row: &LoggedRow<'_>,
     ) {
@@ -257,9 +258,11 @@ impl LocalLogs {
     /// Removes the entries up to `number`, whose [`StoredEntry::end`] is `end`.
     pub(super) fn trim(
         &self,
-        (pending, batch): (&mut Heads, &mut Batch),
+        pending: &mut Heads,
+        batch: &mut Batch,
         id: LocalLogId,
-        (number, end): (u64, u64),
+        number: u64,
+        end: u64,
     ) {
         let mut committed = self.committed.lock();
         let Some(Some(head)) = committed.logs.get_mut(&id) else { return };
@@ -271,9 +274,9 @@ impl LocalLogs {
     }
 
     /// Removes a log that has ended. The head with the store's last number stays, to keep that.
-    pub(super) fn remove(&self, (pending, batch): (&mut Heads, &mut Batch), id: LocalLogId) {
+    pub(super) fn remove(&self, pending: &mut Heads, batch: &mut Batch, id: LocalLogId) {
         let head = self.head(id);
-        self.trim((pending, batch), id, (head.last, head.end));
+        self.trim(pending, batch, id, head.last, head.end);
         if head.last < self.last() && pending.logs.get(&id) == Some(&Some(self.head(id))) {
             pending.logs.insert(id, None);
         }

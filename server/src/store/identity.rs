@@ -310,7 +310,9 @@ impl Identity {
         let runs = Arc::new(Runs::begin(engine, start, &mut batch)?);
         if start.keeps_old_rows {
             OldCopy::forget(&mut batch);
-        } else if let Some(old_copy) = old_copy.filter(|_| start.drops_old_rows) {
+        } else if let Some(old_copy) = old_copy
+            && start.drops_old_rows
+        {
             if is_allowed {
                 old_copy.allow_drop(&mut batch);
             }

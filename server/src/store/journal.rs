@@ -113,7 +113,9 @@ impl JournalRecords {
         let Some(number) = number else { return };
         let mut state = self.state.lock();
         state.open.retain(|open| *open != number);
-        if let Some(changes) = stored.filter(|_| state.hashes.len() < HASHES_MAX) {
+        if let Some(changes) = stored
+            && state.hashes.len() < HASHES_MAX
+        {
             state.hashes.extend(changes.hashes());
         }
         let is_filled = state.offset >= state.taken_offset + WAKE_BYTES;

@@ -54,7 +54,9 @@ impl StoppedStore {
 
     /// About the last time at which the node ran. A start that was refused does not count.
     pub(crate) fn time_us(&self) -> Result<i64> {
-        if let Some(copy) = OldCopy::load(&self.engine)?.filter(|_| is_in_doubt(&self.engine)) {
+        if let Some(copy) = OldCopy::load(&self.engine)?
+            && is_in_doubt(&self.engine)
+        {
             return Ok(copy.lost.copied_us);
         }
         Ok(clock_bound::own_bound(&self.engine)?.unwrap_or(0))

@@ -268,8 +268,8 @@ impl AntiEntropy {
 
     fn statuses(&self, by_partition: bool) -> Vec<PeerRepairStatus> {
         let Some(snapshot) = self.cluster.snapshot() else { return Vec::new() };
-        let (store, shares) =
-            (self.replica.store_identity().store, shares(&snapshot, self.cluster.me()));
+        let store = self.replica.store_identity().store;
+        let shares = shares(&snapshot, self.cluster.me());
         self.show(store, &shares, by_partition)
     }
 
@@ -294,7 +294,8 @@ impl AntiEntropy {
         for (table_epoch, table, held) in held(&snapshot, self.cluster.me()) {
             let of_table: &mut BTreeMap<_, _> = roots.entry(table).or_default();
             for partition in held {
-                let (number, tokens) = (partition.number(), partitions.tokens_of(partition));
+                let number = partition.number();
+                let tokens = partitions.tokens_of(partition);
                 let root = self.digests.of(table_epoch, number, &tokens).await;
                 of_table.insert(number, root.to_string());
             }
@@ -304,7 +305,8 @@ impl AntiEntropy {
 
     /// Runs until the task is dropped.
     pub async fn run(&self) {
-        let (background, rounds) = (self.run_background(), self.run_rounds());
+        let background = self.run_background();
+        let rounds = self.run_rounds();
         tokio::join!(
             self.keep_collecting(),
             self.keep_saving(),

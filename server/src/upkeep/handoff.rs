@@ -86,7 +86,9 @@ impl HandOff {
             deliveries.retain(|host| targets.contains(host) && self.cluster.alive().contains(host));
             deliveries.log.finish_except(&targets, now);
             // A fenced store may hold rows that the other replicas have already purged.
-            if let Some(snapshot) = self.cluster.snapshot().filter(|_| !self.replica.is_fenced()) {
+            if let Some(snapshot) = self.cluster.snapshot()
+                && !self.replica.is_fenced()
+            {
                 for host in targets {
                     if self.is_served(&snapshot, host) && running.insert(host) {
                         deliveries.log.begin(&snapshot, host, now);

@@ -482,7 +482,9 @@ impl Moves {
             }
             // The disk of a replaced node stays whole, in case its rows are needed.
             let snapshot = self.snapshot().filter(|it| !it.value.is_being_replaced(me));
-            if let Some(snapshot) = snapshot.filter(|_| !self.replica.is_fenced()) {
+            if let Some(snapshot) = snapshot
+                && !self.replica.is_fenced()
+            {
                 let is_leaving = snapshot.value.leaving.contains_key(&me);
                 if !is_leaving {
                     // The decommission was cancelled, if there was one.

@@ -29,7 +29,9 @@ pub async fn keep(peers: Peers, time: Arc<SharedTime>) {
     loop {
         let peer = first_peer(cluster);
         let leads = peer.is_none_or(|peer| Some(cluster.me()) < peer.host);
-        if let Some(peer) = peer.filter(|_| !(leads && time.is_set())) {
+        if let Some(peer) = peer
+            && !(leads && time.is_set())
+        {
             let sent = clock.now();
             if let Ok(Ok(body)) = timeout(PAUSE_MAX, peers.call(peer, &ping, PAUSE_MAX)).await
                 && let Ok(bytes) = body[..].try_into()

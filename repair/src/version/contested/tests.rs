@@ -61,7 +61,8 @@ fn origin(client: u8, turn: i64, shares_address: bool) -> Origin {
 /// Returns whether a random run ends with the last write of a client.
 fn ends_right(random: &mut TestRng, replaceable: &Replaceable) -> bool {
     let mut below = |bound: usize| random.next_u32() as usize % bound;
-    let (mut sent, shares_address) = (Vec::new(), below(2) == 0);
+    let mut sent = Vec::new();
+    let shares_address = below(2) == 0;
     for client in (0..3).take(2 + below(2)) {
         let first = (below(2) == 0).then_some("first");
         let writes = [(Some(1), first), (Some(2), Some("last")), (None, Some("last"))];

@@ -144,7 +144,8 @@ fn joined<'a>(rows: impl Iterator<Item = &'a Siblings>) -> Siblings {
 
 #[test]
 fn the_clocks_of_different_clients_decide_nothing() {
-    let (ahead, behind) = ((1, 9 * SECOND_US, 1), (2, 0, 2));
+    let ahead = (1, 9 * SECOND_US, 1);
+    let behind = (2, 0, 2);
     assert_eq!(Shown::of(&in_turn([(2, ahead), (2, behind)])).value.unwrap(), "1");
     assert_eq!(Shown::of(&in_turn([(0, ahead), (2, behind)])).value.unwrap(), "1");
     assert_eq!(Shown::of(&in_turn([(11, ahead), (11, behind)])).list, ["0", "1"]);
@@ -233,7 +234,8 @@ fn large_statements_and_batches_leave_few_bytes_of_records() {
         (MAP, CellEdit::Element { path: key.to_be_bytes().to_vec().into(), value: None })
     };
     let removing = |edits| CellWrite { edits, ..CellWrite::new(RowEdit::Update, false) };
-    let (empty, origin) = (Siblings::default(), (1, 1, 1));
+    let empty = Siblings::default();
+    let origin = (1, 1, 1);
     let large = after(&empty, 1, removing((0..10_000).map(removal).collect()), origin);
     assert!((2_000..3_000).contains(&large.encode().len()));
     let batch =

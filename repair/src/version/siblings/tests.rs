@@ -66,7 +66,8 @@ fn of_two_contents_of_one_dot_both_stay_until_the_dot_is_replaced() {
 #[test]
 fn the_later_removal_time_wins() {
     let at = |time| Siblings::from_parts([dot(1, 1, 1)].into_iter().collect(), vec![], time);
-    let (early, late) = (at(5).unwrap(), at(9).unwrap());
+    let early = at(5).unwrap();
+    let late = at(9).unwrap();
     assert_eq!(merged(&early, &late), late);
     assert_eq!(merged(&late, &early), late);
     assert_eq!(at(-1), Err(DecodeError::NegativeRemoval));
@@ -89,7 +90,8 @@ fn a_version_is_live_while_its_marker_or_a_column_is_live() {
         let version = Version { dot: dot(1, 1, 1), write_time: 0, marker, columns };
         [9, 10, 19, 20].map(|now| version.is_living(now))
     };
-    let (ten, twenty) = (Expiry::At(10), Expiry::At(20));
+    let ten = Expiry::At(10);
+    let twenty = Expiry::At(20);
     assert_eq!(living(None, Columns::default()), [false; 4]);
     assert_eq!(living(Some(Expiry::Never), Columns::default()), [true; 4]);
     assert_eq!(living(Some(ten), Columns::default()), [true, false, false, false]);
@@ -112,7 +114,8 @@ fn inconsistent_parts_are_refused() {
     let parts = |vector: &[Dot], versions: &[Version]| {
         Siblings::from_parts(vector.iter().copied().collect(), versions.to_vec(), 0)
     };
-    let (one, two) = (version(dot(1, 1, 1), "x"), version(dot(1, 1, 2), "x"));
+    let one = version(dot(1, 1, 1), "x");
+    let two = version(dot(1, 1, 2), "x");
     let uncovered = parts(&[dot(1, 1, 1)], &[one.clone(), two.clone()]);
     assert_eq!(uncovered, Err(DecodeError::UncoveredDot));
     for versions in [[two.clone(), one.clone()], [one.clone(), one.clone()]] {

@@ -29,7 +29,8 @@ fn edit() -> impl Strategy<Value = (u32, CellEdit)> {
 }
 
 fn write() -> impl Strategy<Value = Write> {
-    let (expiry, sent) = (prop::option::of(1..9_i64), prop::option::of((0..2_u64, 0..99_i64)));
+    let expiry = prop::option::of(1..9_i64);
+    let sent = prop::option::of((0..2_u64, 0..99_i64));
     let parts = (prop::collection::vec(edit(), 0..4), 0..16, expiry, 0..99_i64, sent);
     parts.prop_map(|(mut edits, kind, expiry, write_time, sent)| {
         edits.sort_by_key(|(column, _)| *column);
@@ -42,13 +43,15 @@ fn write() -> impl Strategy<Value = Write> {
             edits.clear();
         }
         let expiry = expiry.map_or(Expiry::Never, Expiry::At);
-        let origin = sent.filter(|_| kind != 1).map(|(client, timestamp_us)| Origin {
+        let sent = if kind == 1 { None } else { sent };
+        let origin = sent.map(|(client, timestamp_us)| Origin {
             client: ClientId(client),
             timestamp_us,
             arrived_us: 4,
             clock: None,
         });
-        let (has_context, new) = (kind == 1, CellWrite::new(row, true));
+        let has_context = kind == 1;
+        let new = CellWrite::new(row, true);
         let cells =
             CellWrite { edits, expiry, has_context, origin, replaceable: Replaceable::All, ..new };
         Write { now: 4, ..Write::blind(Change::Cells(Box::new(cells)), write_time) }
@@ -129,7 +132,8 @@ proptest! {
         mut row in siblings(), write in write(), byte in prop_oneof![0..4_u8, any::<u8>()],
     ) {
         row = stamp(Some(&row), &write, &mut minter(7)).map_or(row, |it| it.row);
-        let (sound, other) = (EncodedRow::check(row.encode().into()).unwrap(), adding(0..1));
+        let sound = EncodedRow::check(row.encode().into()).unwrap();
+let other = adding(0..1);
         let content = unseal(sound.as_bytes()).unwrap();
         for at in 0..content.len() {
             let mut bytes = content.to_vec();
@@ -171,7 +175,9 @@ fn a_small_change_decodes_few_cells_unless_the_row_is_near_a_limit() {
 #[test]
 fn the_allocations_of_a_small_change_do_not_depend_on_the_row() {
     let counts = [10, 1_000].map(|len| {
-        let (row, write, mut sent) = (set_of(len), adding(5..6), Bytes::new());
+        let row = set_of(len);
+        let write = adding(5..6);
+        let mut sent = Bytes::new();
         let stamping = allocation_counter::measure(|| {
             let (part, skipped) = Skipped::for_stamp(&row, &write).unwrap();
             sent = skipped.encode(&stamp(Some(&part), &write, &mut minter(1)).unwrap().row).into();

@@ -172,7 +172,8 @@ fn counter_overflow_is_an_error() {
 /// nodes.
 #[test]
 fn an_update_keeps_data_that_has_expired_only_by_the_local_clock() {
-    let (over, never_over) = (Expiry::At(NOW), Expiry::Never);
+    let over = Expiry::At(NOW);
+    let never_over = Expiry::Never;
     let column = |id, value| VersionColumn { id, value, expiry: over };
     let all_over = with_columns(dot(2, 1, 1), [column(1, &b"a"[..]), column(2, b"b")]);
     let local = row([dot(2, 1, 1)], [Version { marker: Some(over), ..all_over }]);
@@ -201,7 +202,8 @@ fn of_equal_values_with_different_expiries_the_latest_counts() {
     let at = |number, expiry| {
         with_columns(dot(number, 1, 1), [VersionColumn { id: 1, value: b"a", expiry }])
     };
-    let (soon, later) = (Expiry::At(NOW + 1), Expiry::At(NOW + 2));
+    let soon = Expiry::At(NOW + 1);
+    let later = Expiry::At(NOW + 2);
     let local = row([dot(2, 1, 1), dot(3, 1, 1)], [at(2, later), at(3, soon)]);
     let both = [dot(2, 1, 1), dot(3, 1, 1)];
     let done = stamped(&local, &write(&both, update([(2, set("b"))])));
@@ -259,7 +261,8 @@ fn a_set_without_elements_is_null() {
 
 #[test]
 fn a_set_never_expires_before_its_elements() {
-    let (soon, later) = (Expiry::At(NOW + 1), Expiry::At(NOW + 2));
+    let soon = Expiry::At(NOW + 1);
+    let later = Expiry::At(NOW + 2);
     for (own, added, wanted) in
         [(soon, later, later), (later, soon, later), (Expiry::Never, soon, Expiry::Never)]
     {

@@ -257,7 +257,8 @@ fn expired_elements_do_not_count_towards_the_limit_of_cells() {
 #[test]
 fn the_cells_of_a_dropped_column_go_like_expired_ones() {
     let row = after(&first(1, 1, add(5)), 1, 2, set("kept"));
-    let (stored, dropped) = (Bytes::from(row.encode()), vec![HITS]);
+    let stored = Bytes::from(row.encode());
+    let dropped = vec![HITS];
     let rest = Siblings::decode(&drop_expired(&stored, 0, &dropped).unwrap().into()).unwrap();
     let rules = ExpiryRules { dropped, is_indexed: false };
     assert_eq!(RowGarbage::of(&stored, &rules, 0).drop_at, Some(i64::MIN));

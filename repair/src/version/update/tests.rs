@@ -74,8 +74,10 @@ fn an_out_of_range_list_index_is_refused_by_name() {
 
 #[test]
 fn a_column_of_another_type_is_an_error_that_names_it() {
-    let (no_list, of) = (Bytes::from_static(b"no list"), CqlType::Int);
-    let (end, expiry) = (ListEnd::Back, Expiry::Never);
+    let no_list = Bytes::from_static(b"no list");
+    let of = CqlType::Int;
+    let end = ListEnd::Back;
+    let expiry = Expiry::Never;
     for change in [
         ColumnChange::ListAdd { elements: list_of(&[1]), end, of: of.clone(), expiry },
         ColumnChange::ListRemove { elements: list_of(&[1]), of: of.clone() },
@@ -107,7 +109,8 @@ proptest! {
         let own = old.as_ref().map(|(_, own)| *own);
 
         let end = if is_front { ListEnd::Front } else { ListEnd::Back };
-        let (elements, of) = (list_of(&new), CqlType::Int);
+        let elements = list_of(&new);
+let of = CqlType::Int;
         let add = ColumnChange::ListAdd { elements, end, of, expiry: later };
         let joined = if is_front { [&new[..], &numbers] } else { [&numbers[..], &new] }.concat();
         prop_assert_eq!(after(before(), add), Ok(stored(list_of(&joined), longest(own, later))));

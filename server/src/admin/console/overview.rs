@@ -135,7 +135,7 @@ impl Overviews {
         let end_ms = common_end(own, now_ms, settled_ms);
         let mut each = Samples::new();
         if samples == SAMPLES_MAX || !gathered.missing.is_empty() {
-            each = self.kept_samples(&gathered, age_max_ms, (now, now_ms)).await;
+            each = self.kept_samples(&gathered, age_max_ms, now, now_ms).await;
         }
         let mut states = Vec::new();
         for (member, activity) in gathered.reports {
@@ -169,7 +169,8 @@ impl Overviews {
         &self,
         gathered: &Gathered<Activity>,
         age_max_ms: u32,
-        (now, now_ms): (Instant, i64),
+        now: Instant,
+        now_ms: i64,
     ) -> Samples {
         let late_ms = age_ms(self.state.clock.now(), now);
         let covered = gathered.reports.iter().filter_map(|(member, activity)| {

@@ -55,7 +55,7 @@ pub(super) fn count_siblings(
         work += SEEK_WORK;
         let turn_end = work + turn_work;
         engine.scan_once(Family::Rows, &range, Order::Forward, &mut |key, value| {
-            counts.add(&table, (key, value), partitions, now_us);
+            counts.add(&table, key, value, partitions, now_us);
             work += 1 + value.len() / BYTES_PER_UNIT;
             if work < turn_end {
                 return ControlFlow::Continue(());
@@ -82,7 +82,8 @@ impl SiblingCounts {
     fn add(
         &mut self,
         table: &Table,
-        (key, value): (&[u8], &[u8]),
+        key: &[u8],
+        value: &[u8],
         partitions: Partitions,
         now_us: i64,
     ) {

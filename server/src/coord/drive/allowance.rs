@@ -278,7 +278,9 @@ impl Drop for Allowance<'_> {
             return;
         };
         let is_page = matches!(self.reading, Reading::Page);
-        if let Some(client) = self.client().filter(|_| is_page) {
+        if let Some(client) = self.client()
+            && is_page
+        {
             *client.last_page.lock() = Some((self.table, self.base.expected_bytes()));
         }
         let keeps = is_page || demand.keeps_row.load(Ordering::Relaxed);

@@ -293,8 +293,8 @@ impl Coordinator {
             let received = required.saturating_sub(u32::try_from(silent).unwrap_or(u32::MAX));
             return Err(ReadError::Timeout { level: read.level, received, required }.into());
         }
-        let within = (&segment_read.segment.range, read);
-        let (merged, lacking) = self.merge(within, merge_pages, answers, &held)?;
+        let range = &segment_read.segment.range;
+        let (merged, lacking) = self.merge(range, read, merge_pages, answers, &held)?;
         let repair = RangeRepair { coordinator: self, plan, lacking, begun_us, deadline };
         repair.run(read, &gather, wait).await?;
         Ok(merged)
@@ -352,7 +352,8 @@ impl Coordinator {
     /// tombstones that each replica lacks; that list is empty if there was only one distinct page.
     fn merge(
         &self,
-        (range, read): (&KeyRange, &RangeRead),
+        range: &KeyRange,
+        read: &RangeRead,
         merge: fn(Vec<ReplicaPage>, Order) -> MergedPage,
         mut answers: PageResponses,
         held: &[Arc<EncodedPage>],

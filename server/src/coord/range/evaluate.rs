@@ -31,7 +31,7 @@ pub(in crate::coord) fn evaluate(
     });
     let (rows, omitted) = pushdown.evaluate(&mut stored)?;
     let end = omitted.last.as_ref().or(page.heads().last().map(|(prefix, _)| prefix));
-    let resume_after = end.filter(|_| page.has_more()).cloned();
+    let resume_after = if page.has_more() { end.cloned() } else { None };
     Some(MergedPage { rows, resume_after, omitted })
 }
 

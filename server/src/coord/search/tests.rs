@@ -63,8 +63,9 @@ fn the_nearest_frontier_ends_a_search_in_either_direction() {
 #[test]
 fn a_row_that_moves_within_a_round_of_a_view_is_shown_under_its_new_key() {
     let offered = vec![(key(1, 1), key(8, 1)), (key(1, 2), key(9, 1))];
-    let wanted = (TABLE_EPOCH.range(), Order::Forward);
-    let mut round = ViewRound::new(wanted, offered, Some(key(1, 5)), 9, Faults::NONE);
+    let range = TABLE_EPOCH.range();
+    let mut round =
+        ViewRound::new(range, Order::Forward, offered, Some(key(1, 5)), 9, Faults::NONE);
     let rows = [key(1, 6), key(1, 4)].map(|key| (key, RowCopy::new(Conflict::Lww)));
     round.on_rows(rows.clone().into_iter(), None);
     assert_eq!(round.next_read(), None);
@@ -118,8 +119,8 @@ proptest! {
                 [it.0, it.1].map(|value| (key(value, *row), key(*row, 1)))
             });
             let offered = offered.filter(|it| range.contains(&it.0)).collect();
-            let wanted = (range.clone(), order);
-            let mut round = ViewRound::new(wanted, offered, None, keys_max, Faults::NONE);
+            let mut round =
+                ViewRound::new(range.clone(), order, offered, None, keys_max, Faults::NONE);
             while let Some(Selection { ranges, .. }) = round.next_read() {
                 let row = |it: &KeyRange| (current[it.start()].clone(), RowCopy::new(Conflict::Lww));
                 let last = ranges.get(read_max - 1).map(|it| it.start().clone());

@@ -32,7 +32,8 @@ pub(super) struct ViewRound {
 impl ViewRound {
     /// Takes the first `keys_max` of the `offered` keys, up to the replicas' nearest frontier.
     pub(super) fn new(
-        (range, order): (KeyRange, Order),
+        range: KeyRange,
+        order: Order,
         mut offered: Vec<(Bytes, Bytes)>,
         frontier: Option<Bytes>,
         keys_max: usize,

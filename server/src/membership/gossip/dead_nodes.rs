@@ -92,7 +92,8 @@ impl<T> DigestFilter<T> {
 impl<T: Transport> Transport for DigestFilter<T> {
     async fn open(&self, address: SocketAddr) -> anyhow::Result<Box<dyn Socket>> {
         let socket = self.transport.open(address).await?;
-        let (cluster, state) = (Arc::clone(&self.cluster), Arc::clone(&self.state));
+        let cluster = Arc::clone(&self.cluster);
+        let state = Arc::clone(&self.state);
         Ok(Box::new(FilteredSocket { socket, cluster, state, heartbeats: BTreeMap::new() }))
     }
 }
@@ -141,8 +142,8 @@ impl FilteredSocket {
         let mut kept = Vec::new();
         for _ in 0..count {
             let entry = rest;
-            let (node, heartbeat) =
-                (ChitchatId::deserialize(&mut rest)?, u64::deserialize(&mut rest)?);
+            let node = ChitchatId::deserialize(&mut rest)?;
+            let heartbeat = u64::deserialize(&mut rest)?;
             <[u8; VERSIONS_BYTES]>::deserialize(&mut rest)?;
             if state.node_state(&node).is_none() {
                 if nodes >= NODES_MAX || (nodes >= room && !self.has_advanced(node, heartbeat)) {

@@ -47,7 +47,8 @@ impl Transport for Internode {
         let inbox = self.inbox.lock().take();
         let inbox =
             inbox.ok_or_else(|| anyhow::anyhow!("the gossip transport can be opened only once"))?;
-        let (pool, cluster) = (Arc::clone(&self.pool), Arc::clone(&self.cluster));
+        let pool = Arc::clone(&self.pool);
+        let cluster = Arc::clone(&self.cluster);
         Ok(Box::new(InternodeSocket { pool, cluster, address: self.address, inbox, turn: 0 }))
     }
 }

@@ -99,7 +99,7 @@ impl Dialler {
         release::check(self.local.as_ref(), &connection.peer, &body)?;
         let Connection { frames, writer, peer, .. } = &mut connection;
         self.local.met(peer);
-        let exchange = places::exchange(self.local.as_ref(), (peer, &body), frames, writer);
+        let exchange = places::exchange(self.local.as_ref(), peer, &body, frames, writer);
         let exchanged = timeout(limit, Box::pin(exchange)).await.ok().flatten();
         exchanged.ok_or("the peer has not completed the handshake")?;
         Ok(connection)

@@ -162,7 +162,7 @@ async fn welcome(
     }
     release::write_hello(&mut writer, local, mine).await.ok()?;
     local.met(&theirs);
-    places::exchange(local, (&theirs, &body), &mut frames, &mut writer).await?;
+    places::exchange(local, &theirs, &body, &mut frames, &mut writer).await?;
     Some(Welcomed { from: theirs, compresses: release::compresses(local, &body), frames, writer })
 }
 

@@ -44,8 +44,10 @@ impl Proposals {
         while self.stall.lock().is_some() {
             tokio::time::sleep(RETRY_PAUSE + self.random.up_to(RETRY_PAUSE)).await;
             // Every ballot costs each live acceptor an fsync, so wait until a read can succeed.
-            let snapshot = self.cluster.snapshot().filter(|_| self.cluster.has_live_majority());
-            let Some(snapshot) = snapshot else { continue };
+            let Some(snapshot) = self.cluster.snapshot() else { continue };
+            if !self.cluster.has_live_majority() {
+                continue;
+            }
             let (proposer, steps) = Proposer::read(snapshot.value.clone(), self.terms());
             let deadline = self.clock.now() + READ_WAIT + self.proposal_extension();
             let unchanged = |_, _| Err(ChangeDeclined::Nothing);

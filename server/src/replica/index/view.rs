@@ -82,7 +82,7 @@ impl ReplicaIndexes<'_> {
             let is_own = |term: &[u8]| *term == view_key[TABLE_EPOCH_LEN..];
             if index.excludes(&row) {
                 index.suspects.push(key);
-            } else if is_asked(&row) && has_term(index, &mut check, (&row, key), is_own) {
+            } else if is_asked(&row) && has_term(index, &mut check, &row, key, is_own) {
                 bytes += key.len();
                 found.keys.push(Bytes::copy_from_slice(key));
             }

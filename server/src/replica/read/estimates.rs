@@ -78,7 +78,9 @@ fn first_partition(engine: &dyn Engine, range: &KeyRange) -> Result<Option<Sampl
         is_whole = rows < PARTITION_ROWS_MAX && found.bytes < SAMPLE_BYTES;
         if is_whole { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
     })?;
-    if let Some(found) = found.as_mut().filter(|_| !is_whole) {
+    if let Some(found) = found.as_mut()
+        && !is_whole
+    {
         found.bytes = found.bytes.max(engine.maintenance().bytes_of(Family::Rows, &found.keys));
     }
     Ok(found)

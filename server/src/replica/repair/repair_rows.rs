@@ -135,7 +135,7 @@ impl<R: ActorRule + Send + 'static> Mutation for RepairRows<R> {
         }
         Apply { rows: merged, cause, missed, rule, counters }.run(txn)?;
         for (key, value) in values {
-            log_row(txn, cause, (&key, &value), true);
+            log_row(txn, cause, &key, &value, true);
             txn.put(Family::Rows, key, value);
         }
         Ok(())

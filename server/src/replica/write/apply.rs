@@ -82,8 +82,8 @@ impl<R: ActorRule + Send + 'static> Mutation for Apply<R> {
             }
         });
         txn.charge_rows(rows.len());
-        let hinted = rows.iter().filter(|_| !missed.is_empty());
-        let keys: Vec<Bytes> = hinted.map(|row| row.key().clone()).collect();
+        let hinted = if missed.is_empty() { &[][..] } else { &rows[..] };
+        let keys: Vec<Bytes> = hinted.iter().map(|row| row.key().clone()).collect();
         let mut merged: BTreeMap<RowKey, NewRow> = BTreeMap::new();
         let mut logged = Vec::new();
         // One seek may show that no row exists, which saves a read of each.
@@ -116,11 +116,11 @@ impl<R: ActorRule + Send + 'static> Mutation for Apply<R> {
             row.put(txn, key, &counters);
         }
         for (key, encoded, is_changed) in logged {
-            log_row(txn, cause, (key.as_ref(), &encoded), is_changed);
+            log_row(txn, cause, key.as_ref(), &encoded, is_changed);
         }
         for incoming in rows {
             let IncomingRow::Cells { key, operand, garbage } = incoming else { continue };
-            log_row(txn, cause, (&key, &operand), true);
+            log_row(txn, cause, &key, &operand, true);
             txn.note_garbage(&key, operand.len(), garbage);
             txn.merge(Family::Rows, key, operand);
         }

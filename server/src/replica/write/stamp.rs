@@ -169,7 +169,7 @@ impl<R: ActorRule + Send + 'static> Mutation for Stamp<R> {
             rows.push((key, operand));
         }
         for (key, value) in &rows {
-            log_row(txn, Cause::Write, (key, value), true);
+            log_row(txn, Cause::Write, key, value, true);
         }
         counters.receipts_stored.add(stamping.receipts.len() as u64);
         for (receipt, dot) in stamping.receipts {

@@ -26,10 +26,10 @@ impl Mutation for TrimLog {
     }
 
     fn run(self, txn: &mut WriteTxn<'_>) {
-        let pending = (&mut txn.effects.log_heads, &mut *txn.batch);
+        let pending = &mut txn.effects.log_heads;
         match self.through {
-            Some(through) => txn.shared.logs.trim(pending, self.id, through),
-            None => txn.shared.logs.remove(pending, self.id),
+            Some((number, end)) => txn.shared.logs.trim(pending, txn.batch, self.id, number, end),
+            None => txn.shared.logs.remove(pending, txn.batch, self.id),
         }
     }
 }
@@ -49,6 +49,6 @@ impl WriteTxn<'_> {
     /// Appends an entry to a log.
     pub fn append(&mut self, log: LogId, row: &LoggedRow<'_>) {
         let id = LocalLogId::new(log, self.store());
-        self.shared.logs.append((&mut self.effects.log_heads, self.batch), id, row);
+        self.shared.logs.append(&mut self.effects.log_heads, self.batch, id, row);
     }
 }

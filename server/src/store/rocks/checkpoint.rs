@@ -144,7 +144,9 @@ impl CheckpointReader {
         bytes_max: usize,
     ) -> Result<CheckpointPage, EngineError> {
         let opened = &mut *self.0.lock();
-        if let Some(tables) = opened.tables.as_mut().filter(|_| family == Family::Rows) {
+        if let Some(tables) = opened.tables.as_mut()
+            && family == Family::Rows
+        {
             tables.move_to(&mut opened.db, range.start())?;
         }
         opened.read(|db| read_page(db, family, range, bytes_max))
@@ -194,7 +196,9 @@ fn read_page(
     let mut found = db.raw_iterator_cf_opt(handle(db, family), options);
     found.seek_to_first();
     let (mut rows, mut bytes) = (Vec::new(), 0);
-    while let Some((key, row)) = found.item().filter(|_| bytes < bytes_max) {
+    while let Some((key, row)) = found.item()
+        && bytes < bytes_max
+    {
         bytes += key.len() + row.len();
         rows.push((Bytes::copy_from_slice(key), Bytes::copy_from_slice(row)));
         found.next();

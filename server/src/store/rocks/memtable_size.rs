@@ -29,7 +29,9 @@ pub(super) fn estimate(db: &DB, family: &ColumnFamily, table: TableEpoch) -> (u6
     let mut rows = db.raw_iterator_cf_opt(family, options);
     rows.seek(range.start());
     let (mut bytes, mut read, mut sample) = (0_u64, 0, Sample::default());
-    while let Some((key, value)) = rows.item().filter(|_| read < ROWS_MAX) {
+    while let Some((key, value)) = rows.item()
+        && read < ROWS_MAX
+    {
         let Some(token) = RowKey::token_of(key) else { break };
         let (place, row_bytes) = (place_of(token), (key.len() + value.len()) as u64);
         let slice = place >> SLICE_BITS;

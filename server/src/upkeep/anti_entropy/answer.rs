@@ -77,7 +77,8 @@ impl AntiEntropy {
     /// Refuses a request that is too old for its `rows`, or that arrives before this node knows
     /// whether its store was rolled back.
     fn check_request(&self, created_us: i64, rows: &[u8]) -> Result<(), Refusal> {
-        let (wait, now_us) = (self.cluster.wait_of_keys(RowList::keys(rows)), self.clock.wall_us());
+        let wait = self.cluster.wait_of_keys(RowList::keys(rows));
+        let now_us = self.clock.wall_us();
         if wait.is_stale(created_us, now_us, self.options.age_max) {
             return Err(Refusal::Stale { age_us: now_us.saturating_sub(created_us) });
         }
@@ -126,8 +127,8 @@ impl Responder<'_> {
                 service.note_received(self.snapshot, self.from, at_us, epoch);
             }
             Request::Scrub(age_max_ms) => {
-                let (now, age_max) =
-                    (service.clock.now(), std::time::Duration::from_millis(age_max_ms));
+                let now = service.clock.now();
+                let age_max = std::time::Duration::from_millis(age_max_ms);
                 service.scrub.ask(now.checked_sub(age_max).unwrap_or(now));
             }
         }
@@ -136,8 +137,10 @@ impl Responder<'_> {
 
     /// Returns the digests of the first spans. It reads twice as much as the sender's piece has.
     async fn digests(&mut self, spans: &[Span]) -> Result<Reply, Refusal> {
-        let (mut left, mut digests) = (self.reading_max(), Vec::new());
-        let (engine, mut gap) = (self.service.replica.engine().as_ref(), Gap::default());
+        let mut left = self.reading_max();
+        let mut digests = Vec::new();
+        let engine = self.service.replica.engine().as_ref();
+        let mut gap = Gap::default();
         let no_rows = Some((Digest::of_row(&[], &[]), 0));
         for (index, span) in spans.iter().enumerate() {
             self.check_held(span)?;
@@ -170,7 +173,8 @@ impl Responder<'_> {
 
     async fn differences(&mut self, spans: &[Span], listed: &[Digest]) -> Result<Reply, Refusal> {
         let mut left = Some(self.reading_max());
-        let (mut rows, mut rest) = (Vec::new(), None);
+        let mut rows = Vec::new();
+        let mut rest = None;
         for (number, span) in (1..).zip(spans) {
             let Some(size) = left else {
                 rest = Some(span.start.clone());
@@ -195,7 +199,8 @@ impl Responder<'_> {
         mut rows: Vec<(Bytes, Digest)>,
         rest: Option<Bytes>,
     ) -> Reply {
-        let (mut count, mut bytes) = (0, 0);
+        let mut count = 0;
+        let mut bytes = 0;
         while count < rows.len() && bytes < self.service.page_bytes() {
             bytes += rows[count].0.len() + LISTED_ROW_BYTES;
             count += 1;
@@ -205,7 +210,9 @@ impl Responder<'_> {
     }
 
     async fn fetch(&mut self, keys: Vec<Bytes>) -> Result<Reply, Refusal> {
-        let (mut list, mut rest, mut hashes) = (RowList::default(), None, Vec::new());
+        let mut list = RowList::default();
+        let mut rest = None;
+        let mut hashes = Vec::new();
         for (number, key) in (1..).zip(keys) {
             self.check_held(&span_of_key(&key))?;
             if list.len() >= self.service.page_bytes() {
@@ -275,7 +282,8 @@ impl Responder<'_> {
 
     /// Fails unless this node is a replica of all of `span`. A future replica may be given rows.
     fn check_held(&self, span: &Span) -> Result<(), Refusal> {
-        let (me, only_gives) = (self.service.cluster.me(), self.header.only_gives);
+        let me = self.service.cluster.me();
+        let only_gives = self.header.only_gives;
         let is_held = |placement: &Placement, partition: PartitionId| {
             placement.replicas(partition).contains(&me)
                 || (only_gives && placement.is_kept_by(partition, me))
@@ -295,8 +303,8 @@ impl Responder<'_> {
 
 /// Returns the digest and the number of a span's rows, unless the piece has only some of them.
 fn summary(piece: &Piece) -> Option<(Digest, u32)> {
-    let count = u32::try_from(piece.len()).ok().filter(|_| piece.rest.is_none())?;
-    Some((piece.digest(), count))
+    let count = u32::try_from(piece.len()).ok()?;
+    piece.rest.is_none().then(|| (piece.digest(), count))
 }
 
 pub(super) async fn take_turns(reads: usize) {

@@ -50,7 +50,8 @@ impl Session<'_> {
     /// Finishes the pull of the spans in which the peer has no rows, and returns the others.
     pub(super) async fn skip_empty(&mut self, spans: &[Span]) -> Result<Vec<Span>, SessionFailure> {
         let together = (self.service.page_bytes() / SPAN_BYTES).clamp(1, SPANS_TOGETHER);
-        let (mut rest, mut occupied) = (spans, Vec::new());
+        let mut rest = spans;
+        let mut occupied = Vec::new();
         while !rest.is_empty() {
             let asked = &rest[..rest.len().min(together)];
             let (digests, theirs) = match self.ask(Request::Digests(asked.to_vec())).await? {
@@ -87,9 +88,11 @@ impl Session<'_> {
         spans: &[Span],
         since: Position,
     ) -> Result<Vec<Span>, EngineError> {
-        let (engine, mut occupied) = (self.service.replica.engine().as_ref(), Vec::new());
+        let engine = self.service.replica.engine().as_ref();
+        let mut occupied = Vec::new();
         for spans in spans.chunk_by(is_same_table) {
-            let (mut gap, mut empty) = (Gap::default(), Vec::new());
+            let mut gap = Gap::default();
+            let mut empty = Vec::new();
             for (index, span) in spans.iter().enumerate() {
                 let is_empty = gap.covers_first(engine, &spans[index..])?;
                 if is_empty { &mut empty } else { &mut occupied }.push(span.clone());

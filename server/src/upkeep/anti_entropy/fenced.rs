@@ -84,7 +84,8 @@ impl PeerReplicas {
     /// Returns the replicas to pull from. Fenced ones are included only if too few are unfenced.
     fn asked(&self, faults: Faults) -> impl Iterator<Item = &HostId> {
         let are_few = !self.suffice(faults, &self.whole.iter().collect::<Vec<_>>());
-        self.whole.iter().chain(self.fenced.iter().filter(move |_| are_few))
+        let fenced = are_few.then_some(&self.fenced);
+        self.whole.iter().chain(fenced.into_iter().flatten())
     }
 
     /// Returns whether enough replicas have sent all their rows.

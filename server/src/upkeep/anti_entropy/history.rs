@@ -155,7 +155,8 @@ impl RepairHistory {
         }
         let complete_us = self.complete_of(store, share);
         let is_whole = complete_us.len() == share.partitions.len();
-        (complete_us.len(), complete_us.into_values().min().filter(|_| is_whole))
+        let oldest_us = if is_whole { complete_us.values().min().copied() } else { None };
+        (complete_us.len(), oldest_us)
     }
 
     /// Returns the updates to persist for `store`: times that are at least `step_us` newer than
@@ -251,8 +252,8 @@ mod tests {
     const STORE: StoreId = StoreId(7);
 
     fn all() -> SharedRanges {
-        let (peer, table_epoch) =
-            (HostId(uuid::Uuid::from_u128(2)), TableEpoch { table: 1, epoch: 0 });
+        let peer = HostId(uuid::Uuid::from_u128(2));
+        let table_epoch = TableEpoch { table: 1, epoch: 0 };
         SharedRanges { table_epoch, table: "k.t".to_owned(), peer, partitions: vec![1, 2] }
     }
 
@@ -262,7 +263,8 @@ mod tests {
 
     #[test]
     fn the_oldest_repair_time_is_known_once_every_partition_is_repaired() {
-        let (all, history) = (all(), history());
+        let all = all();
+        let history = history();
         history.note(&all.of(vec![1]), 1_000_000, None);
         history.count(
             all.table_epoch,
@@ -284,7 +286,8 @@ mod tests {
 
     #[test]
     fn a_complete_round_gives_a_time_only_in_the_compared_partitions() {
-        let (all, history) = (all(), history());
+        let all = all();
+        let history = history();
         let times = || [1, 2].map(|it| history.complete_us(STORE, all.table_epoch, all.peer, it));
         history.note_complete(&[all.of(vec![1])], 5);
         assert_eq!((times(), history.progress_of(STORE, &all)), ([Some(5), None], (1, None)));
@@ -299,7 +302,8 @@ mod tests {
 
     #[test]
     fn persisted_times_apply_only_to_their_store_and_until_superseded() {
-        let (all, history) = (all(), history());
+        let all = all();
+        let history = history();
         let news = |step_us| history.news(STORE, std::slice::from_ref(&all), step_us);
         history.note(&all.of(vec![1]), 5, None);
         assert_eq!(news(0), [], "one partition was never exchanged");

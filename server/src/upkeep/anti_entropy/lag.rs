@@ -71,7 +71,8 @@ impl Lags {
 impl Lag {
     fn describe(&self, name: &str, now: Instant) -> String {
         let seconds = Duration::from_secs(now.saturating_duration_since(self.since).as_secs());
-        let (time, mib) = (humantime::format_duration(seconds), self.bytes.div_ceil(1 << 20));
+        let time = humantime::format_duration(seconds);
+        let mib = self.bytes.div_ceil(1 << 20);
         let left = match self.partitions {
             0 => format!("{} recent writes remain to be verified", self.writes),
             count => format!("{mib} MiB in {count} ring partitions remain to be compared"),
@@ -85,7 +86,8 @@ impl Lag {
 impl AntiEntropy {
     /// Returns how far anti-entropy is behind.
     pub fn lag(&self) -> RepairLag {
-        let (now, mut all) = (self.clock.now(), RepairLag::default());
+        let now = self.clock.now();
+        let mut all = RepairLag::default();
         for lag in self.lags.0.lock().peers.values() {
             all.behind = all.behind.max(now.saturating_duration_since(lag.since));
             all.bytes += lag.bytes;
@@ -96,7 +98,9 @@ impl AntiEntropy {
 
     /// Describes each live peer with which anti-entropy is behind, for an operator.
     pub fn problems(&self, snapshot: &Snapshot) -> Vec<String> {
-        let (now, alive, state) = (self.clock.now(), self.cluster.alive(), self.lags.0.lock());
+        let now = self.clock.now();
+        let alive = self.cluster.alive();
+        let state = self.lags.0.lock();
         let behind = state
             .peers
             .iter()
@@ -130,7 +134,8 @@ impl AntiEntropy {
         failure: Option<String>,
     ) {
         let before = self.lags.0.lock().peers.get(&peer).map(|lag| (lag.since, lag.logged_at));
-        let (now, name) = (self.clock.now(), snapshot.node_name(peer));
+        let now = self.clock.now();
+        let name = snapshot.node_name(peer);
         let Some((begun, spans)) = behind else {
             if before.is_some_and(|(_, logged_at)| logged_at.is_some()) {
                 tracing::info!(peer = name, "anti-entropy has caught up");

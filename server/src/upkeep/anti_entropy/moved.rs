@@ -64,13 +64,15 @@ impl Streaming {
         if std::mem::take(&mut self.state.lock().has_removed) {
             self.service.forget_hashes();
         }
-        let (store, mut all) =
-            (self.service.replica.store_identity().store, SessionOutcome::default());
+        let store = self.service.replica.store_identity().store;
+        let mut all = SessionOutcome::default();
         for (source, partitions) in self.by_source(keyspace, partitions) {
             let shares = keyspace_shares(&snapshot, keyspace, peer, &partitions);
-            all.add(match source.filter(|_| !self.service.fence.is_up()) {
-                Some(source) => self.catch_up(&snapshot, peer, &shares, source).await,
-                None => self.pull(peer, spans_of(&snapshot, &shares)).await,
+            all.add(match source {
+                Some(source) if !self.service.fence.is_up() => {
+                    self.catch_up(&snapshot, peer, &shares, source).await
+                }
+                _ => self.pull(peer, spans_of(&snapshot, &shares)).await,
             });
             if let Some(failure) = &all.failure {
                 tracing::debug!(%peer, %failure, "rows could not be moved, will retry");
@@ -174,7 +176,8 @@ impl Streaming {
             Err(failure) => return SessionOutcome::failed(failure),
         };
         let me = (self.service.cluster.me(), self.service.replica.store_identity().store);
-        let (spans, via) = (spans_of(snapshot, shares), (source != peer).then_some(source));
+        let spans = spans_of(snapshot, shares);
+        let via = (source != peer).then_some(source);
         let result = match session.ask_to_verify(me, spans, via).await {
             Ok(untrusted) => session.compare_spans(untrusted).await,
             Err(failure) => Err(failure),
@@ -184,8 +187,8 @@ impl Streaming {
 
     async fn give_shares(&self, peer: HostId, shares: &[SharedRanges]) -> bool {
         let given = async {
-            let (position, mut session) =
-                (self.service.collect_all_changes().await, self.service.session(peer, Mode::Give)?);
+            let position = self.service.collect_all_changes().await;
+            let mut session = self.service.session(peer, Mode::Give)?;
             let spans = spans_of(&session.snapshot, shares);
             let untrusted = session.verify_recent(position, &spans).await?;
             session.compare_spans(untrusted).await

@@ -47,8 +47,10 @@ enum NextRound {
 impl AntiEntropy {
     /// Runs a loop for each other member, until the task is dropped.
     pub(super) async fn keep_verifying(&self) {
-        let (me, mut epochs) = (self.cluster.me(), self.cluster.watch_epoch());
-        let (mut running, mut loops) = (BTreeSet::from([me]), FuturesUnordered::new());
+        let me = self.cluster.me();
+        let mut epochs = self.cluster.watch_epoch();
+        let mut running = BTreeSet::from([me]);
+        let mut loops = FuturesUnordered::new();
         loop {
             for member in self.cluster.snapshot().iter().flat_map(|it| &it.value.members) {
                 if running.insert(member.host) {
@@ -66,8 +68,9 @@ impl AntiEntropy {
     /// Runs one round with a peer. The backlog and stored rows are compared only until `until`.
     /// Returns whether the next round should follow at once.
     pub(super) async fn round_with(&self, peer: HostId, settle: Duration, until: Instant) -> bool {
-        let (begun, start, position) =
-            (self.clock.now(), self.round_start(), self.collect_all_changes().await);
+        let begun = self.clock.now();
+        let start = self.round_start();
+        let position = self.collect_all_changes().await;
         let Ok(mut session) = self.session(peer, Mode::Repair) else { return false };
         let snapshot = session.snapshot.clone();
         let spans = spans_of(&snapshot, &shares_with(&snapshot, self.cluster.me(), peer));
@@ -154,8 +157,8 @@ impl AntiEntropy {
     /// Waits until `next`. Returns `true` earlier after many new changes, or if the peer returns
     /// and has missed writes that have no hints.
     async fn wait_for_round(&self, peer: HostId, next: Instant) -> bool {
-        let (mut liveness, mut grown) =
-            (self.cluster.watch_liveness(), self.trust.grown.subscribe());
+        let mut liveness = self.cluster.watch_liveness();
+        let mut grown = self.trust.grown.subscribe();
         loop {
             let is_hurried = tokio::select! {
                 biased;
@@ -182,7 +185,9 @@ impl Session<'_> {
         spans: &[Span],
         until: Instant,
     ) -> Result<NextRound, SessionFailure> {
-        let (service, peer, mut next) = (self.service, self.peer, NextRound::Later);
+        let service = self.service;
+        let peer = self.peer;
+        let mut next = NextRound::Later;
         for mut span in service.to_compare(&self.snapshot, peer, spans) {
             while !span.is_empty() {
                 let turn = async {
@@ -201,7 +206,8 @@ impl Session<'_> {
                 }
                 let open = service.journal(|it| it.untrusted(peer, std::slice::from_ref(&span)));
                 let Some(first) = open.first() else { break };
-                let (position, cpu) = (service.collect_changes(), service.clock.thread_cpu_time());
+                let position = service.collect_changes();
+                let cpu = service.clock.thread_cpu_time();
                 let piece = service.replica.read_piece(first, service.replica.piece_size())?;
                 let bytes = u32::try_from(piece.bytes()).unwrap_or(u32::MAX);
                 let reading = Duration::from_secs(1) * bytes / BYTES_PER_SECOND / COMPARING_DIVISOR;

@@ -114,7 +114,8 @@ impl Session<'_> {
 
     /// Compares the rows with these keys, which are ascending.
     pub(super) async fn compare_keys(&mut self, keys: Vec<Bytes>) -> Result<(), SessionFailure> {
-        let (mut chunks, mut running) = (self.chunks(keys).into_iter(), FuturesUnordered::new());
+        let mut chunks = self.chunks(keys).into_iter();
+        let mut running = FuturesUnordered::new();
         loop {
             for keys in chunks.by_ref().take(CHUNKS_TOGETHER - running.len()) {
                 running.push(self.fork().compare_chunk(keys));
@@ -138,7 +139,8 @@ impl Session<'_> {
             pieces(&row, row_bytes_max).into_iter().map(move |part| (key.clone(), part))
         });
         let len = |(key, row): &(Bytes, Bytes)| key.len() + row.len();
-        let (read_at, mut bytes) = (self.service.clock.now(), 0);
+        let read_at = self.service.clock.now();
+        let mut bytes = 0;
         for rows in chunked(parts, (KEYS_TOGETHER, self.service.page_bytes()), len) {
             self.check_age(read_at, rows.iter().map(|(key, _)| key))?;
             let list = RowList::from_iter(rows).into_body();
@@ -232,7 +234,8 @@ impl Session<'_> {
 
     /// Returns those of the ascending `keys` whose rows differ.
     async fn differing_keys(&mut self, keys: &[Bytes]) -> Result<Differing, SessionFailure> {
-        let (mut spans, mut listed) = (Vec::new(), Vec::new());
+        let mut spans = Vec::new();
+        let mut listed = Vec::new();
         for (number, key) in (1..).zip(keys) {
             take_turns(number).await;
             let row = self.service.replica.readable_row(key)?;
@@ -268,7 +271,8 @@ impl Session<'_> {
         differing: Differing,
         found_by: FoundBy,
     ) -> Result<Vec<Bytes>, SessionFailure> {
-        let (mut open, mut wanted) = (Differing::new(), Vec::new());
+        let mut open = Differing::new();
+        let mut wanted = Vec::new();
         let are_new = found_by != FoundBy::Recheck;
         for (number, (key, theirs)) in (1..).zip(differing) {
             take_turns(number).await;
@@ -294,7 +298,9 @@ impl Session<'_> {
         if matches!(self.mode, Mode::Pull | Mode::Preview) {
             return Ok(Vec::new());
         }
-        let (mut rows, mut bytes, mut sent) = (Vec::new(), 0, Vec::new());
+        let mut rows = Vec::new();
+        let mut bytes = 0;
+        let mut sent = Vec::new();
         let mut open = open.into_iter().peekable();
         while let Some((key, theirs)) = open.next() {
             take_turns(open.len() + 1).await;
@@ -329,8 +335,8 @@ impl Session<'_> {
             else {
                 return Err(SessionFailure::BadResponse);
             };
-            let (bytes, rows) =
-                (rows.len(), RowList::read(rows).ok_or(SessionFailure::BadResponse)?);
+            let bytes = rows.len();
+            let rows = RowList::read(rows).ok_or(SessionFailure::BadResponse)?;
             let is_fit = rows.iter().all(|(key, _)| keys.binary_search(key).is_ok());
             if !is_fit || rest.as_ref().is_some_and(|rest| *rest <= first) {
                 return Err(SessionFailure::BadResponse);
@@ -385,5 +391,8 @@ fn differing_in(
     let rest = found.rest.clone();
     let is_fit = found.unlisted.iter().all(|(key, _)| is_inside(key))
         && rest.as_ref().is_none_or(|rest| is_inside(rest) && *rest > spans[0].start);
-    Ok((found.keys(listed).filter(|_| is_fit).ok_or(SessionFailure::BadResponse)?, rest))
+    if !is_fit {
+        return Err(SessionFailure::BadResponse);
+    }
+    Ok((found.keys(listed).ok_or(SessionFailure::BadResponse)?, rest))
 }

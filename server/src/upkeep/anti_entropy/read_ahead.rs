@@ -87,8 +87,10 @@ mod tests {
         let mut keys: Vec<Bytes> = (0..PAGES * PAGE_ROWS).map(key).collect();
         keys.sort();
         let span = span_of(table, &(Token::new(i64::MIN)..=Token::new(i64::MAX)));
-        let (mut plan, mut in_flight) = (ReadAhead::new(span), VecDeque::new());
-        let (mut now, mut received) = (0, 0);
+        let mut plan = ReadAhead::new(span);
+        let mut in_flight = VecDeque::new();
+        let mut now = 0;
+        let mut received = 0;
         loop {
             while let Some(slice) = plan.next_slice(in_flight.len(), usize::MAX) {
                 in_flight.push_back((slice, now + 1));

@@ -83,7 +83,8 @@ impl Session<'_> {
         spans: &[Span],
         due: Instant,
     ) -> Result<Option<Vec<Span>>, SessionFailure> {
-        let (service, peer) = (self.service, self.peer);
+        let service = self.service;
+        let peer = self.peer;
         let mut is_due = false;
         loop {
             match self.verify_next(until, spans, STRAY_ROWS_MAX).await? {
@@ -108,7 +109,8 @@ impl Session<'_> {
         spans: &[Span],
         rows_max: usize,
     ) -> Result<Step, SessionFailure> {
-        let (service, peer) = (self.service, self.peer);
+        let service = self.service;
+        let peer = self.peer;
         let peer_lock = service.peer_locks.of(peer);
         let _locked = peer_lock.lock().await;
         service.follow();
@@ -140,7 +142,9 @@ impl Session<'_> {
         &mut self,
         batch: &'k Changes,
     ) -> Result<Vec<&'k [u8]>, SessionFailure> {
-        let (service, peer, snapshot) = (self.service, self.peer, Arc::clone(&self.snapshot));
+        let service = self.service;
+        let peer = self.peer;
+        let snapshot = Arc::clone(&self.snapshot);
         let mut locator = Locator { snapshot: &snapshot, last: None };
         let kept = batch.rows().filter(|(_, key)| {
             locator.find(key).is_some_and(|(it, partition)| it.is_kept_by(partition, peer))
@@ -210,8 +214,8 @@ impl AntiEntropy {
         if self.fence.is_up() {
             return Ok(spans);
         }
-        let (position, mut session) =
-            (self.collect_all_changes().await, self.session(to.0, Mode::Give)?);
+        let position = self.collect_all_changes().await;
+        let mut session = self.session(to.0, Mode::Give)?;
         if session.store != to.1 {
             return Err(SessionFailure::Outdated);
         }
@@ -220,7 +224,9 @@ impl AntiEntropy {
             return Ok(open);
         }
         let open = session.trust_where_empty(&open, position).await?;
-        if let Some(via) = via.filter(|_| !open.is_empty()) {
+        if let Some(via) = via
+            && !open.is_empty()
+        {
             let run = || self.replica.peer_places().get(to.0).map(|it| it.place.run);
             let first_run = run();
             let verifying = self.verify_through(via, to, &open, position);
@@ -284,7 +290,8 @@ impl PeerLocks {
 
 impl<'a> Locator<'a> {
     fn find(&mut self, key: &[u8]) -> Option<(&'a Placement, PartitionId)> {
-        let (table_epoch, snapshot) = (TableEpoch::of_key(key)?, self.snapshot);
+        let table_epoch = TableEpoch::of_key(key)?;
+        let snapshot = self.snapshot;
         self.last.take_if(|(last, _)| *last != table_epoch);
         let (_, placement) =
             self.last.get_or_insert_with(|| (table_epoch, placement_of(snapshot, table_epoch)));

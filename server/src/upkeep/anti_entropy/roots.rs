@@ -47,11 +47,13 @@ impl AntiEntropy {
     ) -> BTreeMap<u32, TableRoots> {
         let mut all = BTreeMap::new();
         let Some(snapshot) = self.cluster.snapshot() else { return all };
-        let (me, store) = (self.cluster.me(), self.replica.store_identity().store);
+        let me = self.cluster.me();
+        let store = self.replica.store_identity().store;
         for &table_epoch in tables {
             let table = snapshot.table_by_id(TableId(table_epoch.table));
             let Some(table) = table.filter(|it| it.epoch == table_epoch.epoch) else { continue };
-            let (mut roots, mut is_complete) = (BTreeMap::new(), true);
+            let mut roots = BTreeMap::new();
+            let mut is_complete = true;
             for partition in snapshot.ring.partitions().iter() {
                 let number = partition.number();
                 let Some(tokens) = tokens_of(&snapshot, table_epoch, number, me) else { continue };
@@ -66,7 +68,8 @@ impl AntiEntropy {
             let shares = shares_of_table(&snapshot, me, table);
             let statuses = self.show(store, &shares, false);
             let peers = shares.iter().zip(statuses).map(|(share, status)| {
-                let (compared_s, rows_repaired) = (status.oldest_s, status.rows_repaired);
+                let compared_s = status.oldest_s;
+                let rows_repaired = status.rows_repaired;
                 (share.peer, PeerHistory { compared_s, rows_repaired, failure: status.failure })
             });
             all.insert(table.id.0, TableRoots { roots, is_complete, peers: peers.collect() });

@@ -216,7 +216,9 @@ fn add_outcome(round: &mut Round, share: &SharedRanges, outcome: &SessionOutcome
 
 fn add_failure(round: &mut Round, share: &SharedRanges, why: &dyn std::fmt::Display) {
     if round.failures.len() < FAILURES_MAX {
-        let (peer, table, count) = (share.peer, &share.table, share.partitions.len());
+        let peer = share.peer;
+        let table = &share.table;
+        let count = share.partitions.len();
         round.failures.push(format!("{count} partitions of {table} with {peer}: {why}"));
     }
 }

@@ -201,7 +201,8 @@ impl Session<'_> {
 
     /// Sends a call. If it is refused because of newer metadata, fetches that metadata.
     async fn send<R>(&self, call: Call<R>) -> Result<PeerReply, SessionFailure> {
-        let (service, epoch) = (self.service, self.snapshot.epoch());
+        let service = self.service;
+        let epoch = self.snapshot.epoch();
         let member = self.snapshot.member(self.peer).ok_or(SessionFailure::Outdated)?;
         let deadline = service.clock.now() + service.options.answer_wait;
         let reply = service.peers.send(member, &call.at_epoch(epoch), deadline).await?;

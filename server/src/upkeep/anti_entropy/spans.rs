@@ -22,7 +22,8 @@ pub fn span_of(table_epoch: TableEpoch, tokens: &RangeInclusive<Token>) -> Span 
 
 /// Returns the spans of `shares`. Adjacent ring partitions have one span.
 pub(super) fn spans_of(snapshot: &Snapshot, shares: &[SharedRanges]) -> Vec<Span> {
-    let (ring, mut spans) = (snapshot.ring.partitions(), Vec::new());
+    let ring = snapshot.ring.partitions();
+    let mut spans = Vec::new();
     for share in shares {
         for run in share.partitions.chunk_by(|one, next| one + 1 == *next) {
             let ends =
@@ -44,7 +45,8 @@ pub(super) fn parts_where(
 ) -> Vec<Span> {
     let Some(table_epoch) = TableEpoch::of_key(&span.start) else { return Vec::new() };
     let Some(placement) = placement_of(snapshot, table_epoch) else { return Vec::new() };
-    let (ring, partitions) = (snapshot.ring.partitions(), partitions_of(snapshot, span));
+    let ring = snapshot.ring.partitions();
+    let partitions = partitions_of(snapshot, span);
     let is_in_table = prefix_of(&span.end) >> 64 == prefix_of(&span.start) >> 64;
     if is_in_table && !span.is_empty() && partitions.clone().all(|it| is_wanted(placement, it)) {
         return vec![span.clone()];

@@ -62,7 +62,8 @@ impl AntiEntropy {
     pub async fn save_trust(&self) {
         // An epoch that is too old, or a store id that is replaced meanwhile, only ends more trust.
         let epoch = self.follow().map_or(0, |snapshot| snapshot.epoch());
-        let (store, before) = (self.replica.store_identity().store, *self.trust.saved.lock());
+        let store = self.replica.store_identity().store;
+        let before = *self.trust.saved.lock();
         let is_recovered = self.fence.is_exchanged();
         let changed = self.journal(|journal| {
             let numbers = journal.numbers();
@@ -91,7 +92,8 @@ impl AntiEntropy {
     pub(super) async fn keep_saving(&self) {
         let interval = self.options.interval;
         let removal_pause = (interval * 3).clamp(REMOVAL_PAUSE.0, REMOVAL_PAUSE.1);
-        let (mut old_end, mut removed_at) = (self.journal(|it| it.numbers().end), self.clock.now());
+        let mut old_end = self.journal(|it| it.numbers().end);
+        let mut removed_at = self.clock.now();
         // The first wait needs the limit. The loop reports an error.
         _ = self.limit_bytes(0);
         loop {
@@ -202,7 +204,8 @@ impl AntiEntropy {
 
     /// Restores the stored trust, as far as `snapshot` shows that the peers have kept their rows.
     pub(super) fn restore_trust(&self, snapshot: &Snapshot, first_sequence: u64) {
-        let (engine, store) = (self.replica.engine().as_ref(), self.replica.store_identity().store);
+        let engine = self.replica.engine().as_ref();
+        let store = self.replica.store_identity().store;
         let mut epoch = snapshot.epoch();
         if let Some(saved) = saved::take_journal(engine, store, first_sequence) {
             self.import(&saved);
@@ -228,7 +231,8 @@ impl AntiEntropy {
 
     /// Continues the journal of release 0.1.4. Each of its segments becomes a record.
     fn import(&self, saved: &SavedJournal) {
-        let (records, mut batch) = (self.replica.commits().journal(), Batch::default());
+        let records = self.replica.commits().journal();
+        let mut batch = Batch::default();
         let mut positions = vec![self.collect_changes()];
         for segment in &saved.segments {
             // No round runs yet, so the number can be closed before the commit.
@@ -248,11 +252,13 @@ impl AntiEntropy {
     /// Removes the records below `first` from a disk that accepts only range deletions, if that
     /// frees much. The stored trust goes with them, until the next save succeeds.
     fn remove_without_trust(&self, first: u64) {
-        let (engine, range) = (self.replica.engine(), journal::range_of(&(0..first)));
+        let engine = self.replica.engine();
+        let range = journal::range_of(&(0..first));
         if engine.maintenance().bytes_of(Family::Journal, &range) < FILE_BYTES_MIN {
             return;
         }
-        let (mut batch, trust) = (Batch::default(), span_of_key(TRUST));
+        let mut batch = Batch::default();
+        let trust = span_of_key(TRUST);
         batch.remove_range(Family::Local, KeyRange::between(trust.start, trust.end));
         batch.remove_range(Family::Journal, range);
         if engine.commit(&batch, Durability::Synced).is_ok() {
@@ -263,7 +269,8 @@ impl AntiEntropy {
 
     /// Deletes the files that hold only records below `first`.
     fn free_space(&self, first: u64) {
-        let (engine, range) = (self.replica.engine(), journal::range_of(&(0..first)));
+        let engine = self.replica.engine();
+        let range = journal::range_of(&(0..first));
         let is_full = engine.room().is_err();
         if (is_full || engine.maintenance().bytes_of(Family::Journal, &range) >= FILE_BYTES_MIN)
             && let Err(error) = engine.maintenance().reclaim_range(Family::Journal, &range)

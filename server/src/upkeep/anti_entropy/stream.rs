@@ -40,13 +40,17 @@ impl Session<'_> {
 
     /// Merges the first rows of `span`, and returns the part that they cover.
     async fn stream_file(&mut self, span: &Span) -> Result<Span, SessionFailure> {
-        let (service, begun) = (self.service, self.service.clock.now());
+        let service = self.service;
+        let begun = self.service.clock.now();
         let file_bytes = (service.options.memory_bytes / 2).clamp(FILE_BYTES.0, FILE_BYTES.1);
         let wait = service.cluster.wait_of_keys([&span.start]);
         let until = begun + FILL_MAX.min(wait.shortest(service.options.age_max * 2) / 8);
-        let (mut done, mut pages) = (span.start.clone()..span.start.clone(), Vec::new());
-        let (mut bytes, mut first_position) = (0, None);
-        let (mut plan, mut in_flight) = (ReadAhead::new(span.clone()), FuturesOrdered::new());
+        let mut done = span.start.clone()..span.start.clone();
+        let mut pages = Vec::new();
+        let mut bytes = 0;
+        let mut first_position = None;
+        let mut plan = ReadAhead::new(span.clone());
+        let mut in_flight = FuturesOrdered::new();
         let mut room = file_bytes;
         loop {
             while let Some(slice) = plan.next_slice(in_flight.len(), room) {

@@ -61,7 +61,8 @@ impl Recovery<'_> {
         snapshot: &Snapshot,
         rows: Vec<OldRow>,
     ) -> Result<Vec<OldRow>, String> {
-        let (me, alive) = (self.service.cluster.me(), self.service.cluster.alive());
+        let me = self.service.cluster.me();
+        let alive = self.service.cluster.alive();
         let mut asked: BTreeMap<HostId, Vec<usize>> = BTreeMap::new();
         let mut others = vec![0; rows.len()];
         for (at, row) in rows.iter().enumerate() {

@@ -117,7 +117,9 @@ async fn unborn(number: u128) -> PendingNode {
 fn metadata(nodes: &[PendingNode], conflict: Conflict) -> ClusterMetadata {
     let members = nodes.iter().map(|node| {
         let store_identity = node.commits.store_identity();
-        let (host, store, internode) = (store_identity.host, store_identity.store, node.address);
+        let host = store_identity.host;
+        let store = store_identity.store;
+        let internode = node.address;
         schema::Member { host, store, internode, datacenter: node.datacenter.into(), ..member(1) }
     });
     let members: Vec<_> = members.collect();
@@ -371,7 +373,8 @@ async fn unreadable_rows_are_counted_and_repaired() {
         nodes[0].run_session(&nodes[1], Mode::Repair).await;
         assert_eq!(nodes[0].rows(), nodes[1].rows());
         for (bad, good) in [(0, 1), (1, 0)] {
-            let (bad, good): (&Node, &Node) = (&nodes[bad], &nodes[good]);
+            let bad: &Node = &nodes[bad];
+            let good: &Node = &nodes[good];
             bad.behind_its_back([7, 8], Some(&Bytes::from_static(b"\x01 no row")));
             let round = bad.asked_round(true).await;
             assert_eq!((round.differences, bad.service.unreadable()), (2, 2), "{round:?}");
@@ -389,8 +392,8 @@ async fn unreadable_rows_are_counted_and_repaired() {
 async fn stale_or_malformed_requests_other_stores_and_unknown_table_epochs_are_rejected() {
     let nodes = cluster(2, Conflict::Lww).await;
     let [to, from] = [&nodes[0], &nodes[1]].map(|node| node.commits.store_identity().store);
-    let (service, header) =
-        (&nodes[0].service, Header { from, to, is_fenced: false, only_gives: false });
+    let service = &nodes[0].service;
+    let header = Header { from, to, is_fenced: false, only_gives: false };
     let ask = async |header: Header, table_epoch, age_us: i64| {
         let request = Request::Digests(vec![span_of(table_epoch, &(Token::MIN..=Token::MAX))]);
         let body = postcard::to_stdvec(&(header, request)).unwrap();
@@ -410,7 +413,8 @@ async fn stale_or_malformed_requests_other_stores_and_unknown_table_epochs_are_r
 #[tokio::test]
 async fn a_fenced_store_sends_no_rows_until_it_has_recovered() {
     let nodes = fenced(3, Conflict::Lww).await;
-    let (new, old) = (&nodes[0], &nodes[1..]);
+    let new = &nodes[0];
+    let old = &nodes[1..];
     for node in old {
         node.free().await;
     }
@@ -464,7 +468,9 @@ async fn recovery_pulls_from_a_fenced_peer_if_too_few_are_unfenced() {
 #[tokio::test]
 async fn a_new_store_waits_for_as_many_replicas_as_overlap_every_quorum() {
     let nodes = fenced(3, Conflict::Lww).await;
-    let (new, missed, away) = (&nodes[0], &nodes[1], &nodes[2]);
+    let new = &nodes[0];
+    let missed = &nodes[1];
+    let away = &nodes[2];
     missed.free().await;
     away.free().await;
     away.write([7], 1).await;
@@ -524,7 +530,8 @@ async fn a_stream_of_many_pages_brings_each_row_once() {
 #[tokio::test]
 async fn lost_hints_of_stand_in_rows_are_restored_before_the_fence_is_lowered() {
     let nodes = fenced(4, Conflict::Lww).await;
-    let (new, old) = (&nodes[0], &nodes[1..]);
+    let new = &nodes[0];
+    let old = &nodes[1..];
     for node in old {
         node.free().await;
     }
@@ -554,7 +561,9 @@ async fn lost_hints_of_stand_in_rows_are_restored_before_the_fence_is_lowered() 
 #[tokio::test]
 async fn resurrected_rows_are_removed_before_the_fence_is_lowered() {
     let nodes = cluster(3, Conflict::Siblings).await;
-    let (found, purged, unspread) = (0..30, 10..20, 30);
+    let found = 0..30;
+    let purged = 10..20;
+    let unspread = 30;
     nodes[0].stamp(found.clone(), 1).await;
     for node in nodes.iter().chain(&nodes) {
         node.round().await;
@@ -562,7 +571,8 @@ async fn resurrected_rows_are_removed_before_the_fence_is_lowered() {
     assert!(nodes[0].rows() == nodes[1].rows() && nodes[1].rows() == nodes[2].rows());
     // The last node was rolled back. It has rows that the others have purged, and one recent row
     // that no other node has.
-    let (old, new) = (&nodes[..2], &nodes[2]);
+    let old = &nodes[..2];
+    let new = &nodes[2];
     for node in old {
         node.behind_its_back(purged.clone(), None);
     }
@@ -583,7 +593,9 @@ async fn resurrected_rows_are_removed_before_the_fence_is_lowered() {
 #[tokio::test]
 async fn a_repair_by_a_clock_that_is_ahead_does_not_make_a_later_row_count_as_purged() {
     let nodes = cluster(2, Conflict::Siblings).await;
-    let (ahead, damaged, true_us) = (&nodes[0], &nodes[1], 1_000);
+    let ahead = &nodes[0];
+    let damaged = &nodes[1];
+    let true_us = 1_000;
     ahead.service.cluster.note_clock_bound(damaged.commits.store_identity().store, true_us);
     let outcome = ahead.run_session(damaged, Mode::Repair).await;
     ahead.service.note(&ahead.share(damaged), &outcome);

@@ -98,7 +98,8 @@ impl AntiEntropy {
         if let Some(snapshot) = self.cluster.snapshot() {
             self.restore_trust(&snapshot, first_sequence);
         }
-        let (position, engine) = (self.collect_changes(), self.replica.engine().as_ref());
+        let position = self.collect_changes();
+        let engine = self.replica.engine().as_ref();
         self.trust.state.lock().occupied = occupied_tables(engine).ok().map(|it| (it, position));
         self.follow();
     }
@@ -111,7 +112,8 @@ impl AntiEntropy {
     /// Collects the new hashes, and returns a position before which all changes can be read.
     /// Another lane may already have acknowledged a later change.
     pub(super) fn collect_changes(&self) -> Position {
-        let (uptime, mut state) = (self.uptime(), self.trust.state.lock());
+        let uptime = self.uptime();
+        let mut state = self.trust.state.lock();
         let (end, hashes) = self.replica.commits().journal().take();
         state.known.extend(&hashes, uptime);
         state.journal.extend_to(end);
@@ -164,7 +166,8 @@ impl AntiEntropy {
     /// Returns the newest metadata, after withdrawing the trust that it ends.
     pub(super) fn follow(&self) -> Option<Arc<Snapshot>> {
         let mut state = self.trust.state.lock();
-        let (end, now) = (state.journal.end(), self.cluster.snapshot());
+        let end = state.journal.end();
+        let now = self.cluster.snapshot();
         // A node stores no rows of a table that its metadata does not have yet.
         let since = state.occupied.as_mut().map(|(_, position)| std::mem::replace(position, end));
         let now = now?;
@@ -176,7 +179,7 @@ impl AntiEntropy {
                 let old = before.keyspaces.get(keyspace).map(|it| &it.placement);
                 let is_lost = |partition: &PartitionId| {
                     old.is_none_or(|old| old.is_kept_by(*partition, host))
-                        && !has_kept((before, &now), is_replanned, placement, *partition, host)
+                        && !has_kept(before, &now, is_replanned, placement, *partition, host)
                 };
                 now.ring.partitions().iter().filter(is_lost).collect()
             });
@@ -231,7 +234,8 @@ impl AntiEntropy {
     /// Records the hashes of stored content that is sent to a peer. The peer's own change then
     /// needs no comparison with this node.
     pub(in crate::upkeep) fn note_sent(&self, hashes: impl Iterator<Item = u64>) {
-        let (uptime, hashes) = (self.uptime(), hashes.collect::<Vec<_>>());
+        let uptime = self.uptime();
+        let hashes = hashes.collect::<Vec<_>>();
         self.trust.state.lock().known.extend(&hashes, uptime);
     }
 }
@@ -269,14 +273,16 @@ fn hashes_in(memory_bytes: usize) -> usize {
 /// Whether `host` has certainly kept its rows of a ring partition between two snapshots. This node
 /// may not have seen the metadata in between. `placement` is that of the later snapshot.
 fn has_kept(
-    (before, now): (&Snapshot, &Snapshot),
+    before: &Snapshot,
+    now: &Snapshot,
     is_replanned: bool,
     placement: &Placement,
     partition: PartitionId,
     host: HostId,
 ) -> bool {
     let [was, is] = [before, now].map(|it| &it.value.partition_states[partition.index()]);
-    let (epochs, has_changed) = (now.epoch().abs_diff(before.epoch()), was.since != is.since);
+    let epochs = now.epoch().abs_diff(before.epoch());
+    let has_changed = was.since != is.since;
     if placement.old(partition).contains(&host) {
         return !has_changed || epochs < EPOCHS_TO_RETURN;
     }

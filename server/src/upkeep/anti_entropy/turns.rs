@@ -127,9 +127,11 @@ mod tests {
     /// Each step has its second, the sender, the request and the expected response.
     #[expect(clippy::disallowed_methods, reason = "the test needs a start time")]
     fn check(steps: &[(u64, u128, TurnRequest, bool)]) {
-        let (mut senders, start) = (Senders::default(), Instant::now());
+        let mut senders = Senders::default();
+        let start = Instant::now();
         for (index, &(second, from, request, is_granted)) in steps.iter().enumerate() {
-            let (from, at) = (HostId(uuid::Uuid::from_u128(from)), Duration::from_secs(second));
+            let from = HostId(uuid::Uuid::from_u128(from));
+            let at = Duration::from_secs(second);
             assert_eq!(senders.grant(from, request, start + at), is_granted, "step {index}");
         }
     }

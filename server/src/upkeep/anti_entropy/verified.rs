@@ -82,7 +82,8 @@ impl AntiEntropy {
     pub fn completeness(&self) -> CompletenessByPeer {
         let Some(snapshot) = self.cluster.snapshot() else { return BTreeMap::new() };
         let peers = placement_epochs(&snapshot, self.cluster.me());
-        let (store, state) = (self.replica.store_identity().store, self.verified.0.lock());
+        let store = self.replica.store_identity().store;
+        let state = self.verified.0.lock();
         let of_peer = |(peer, placed): (HostId, u64)| {
             let is_valid = |round: &&VerifiedRound| {
                 round.start.store == store
@@ -111,7 +112,8 @@ impl AntiEntropy {
     /// Records a peer's report that this node has everything that the peer had at `at_us`, in the
     /// ring partitions that they shared in a metadata epoch.
     pub(super) fn note_received(&self, snapshot: &Snapshot, peer: HostId, at_us: i64, epoch: u64) {
-        let (me, now) = (self.cluster.me(), self.round_start());
+        let me = self.cluster.me();
+        let now = self.round_start();
         if placement_epochs(snapshot, me).get(&peer).is_none_or(|placed| *placed > epoch) {
             return;
         }

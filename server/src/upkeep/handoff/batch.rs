@@ -104,7 +104,7 @@ impl Batch {
                 hint: key.clone(),
                 hint_value: value.clone(),
                 row,
-                held: stored.clone().filter(|_| !is_kept),
+                held: if is_kept { None } else { stored.clone() },
             };
             let row = stored.zip(owners).map(|(row, owners)| {
                 batch.bytes += delivered.row.len() + row.len();

@@ -76,7 +76,8 @@ impl FutureNumbers {
 impl LogRetention {
     /// Runs until the task is dropped.
     pub async fn run(self) {
-        let (clock, retention) = (&self.clock, self.limits.retention);
+        let clock = &self.clock;
+        let retention = self.limits.retention;
         let retention_us = micros(retention);
         let mut time = SteadyTime::new(clock.as_ref());
         let mut expires_at = clock.now() + retention.min(GRACE);
@@ -100,7 +101,8 @@ impl LogRetention {
     }
 
     async fn round(&self, expired_us: Option<u64>, halves_at: &mut Instant) -> anyhow::Result<()> {
-        let (replica, counters) = (&self.replica, self.replica.counters());
+        let replica = &self.replica;
+        let counters = self.replica.counters();
         let logs = replica.commits().logs();
         self.remove_ended().await?;
         if let Some(expired_us) = expired_us {
@@ -109,7 +111,8 @@ impl LogRetention {
         }
         let mut all = logs.all();
         let sizes: Vec<u64> = all.iter().map(|(_, head)| head.bytes()).collect();
-        let (bytes, bytes_max) = (sizes.iter().sum::<u64>(), self.limits.bytes_max.bytes());
+        let bytes = sizes.iter().sum::<u64>();
+        let bytes_max = self.limits.bytes_max.bytes();
         let may_halve = bytes > FULL_DISK_BYTES && self.clock.now() >= *halves_at;
         let wanted = if may_halve && replica.engine().room().is_err() {
             *halves_at = self.clock.now() + FULL_DISK_PAUSE;
@@ -129,7 +132,8 @@ impl LogRetention {
     async fn remove_ended(&self) -> anyhow::Result<()> {
         let logs = self.replica.commits().logs();
         // The heads are read first, so the store id and the metadata are at least as new.
-        let (all, last) = (logs.all(), logs.last());
+        let all = logs.all();
+        let last = logs.last();
         let store = self.replica.store_identity().store;
         let Some(snapshot) = self.cluster.snapshot() else { return Ok(()) };
         for (id, head) in all {

@@ -83,12 +83,14 @@ async fn gather_ranges(engine: &dyn Engine, ranges: &Garbage, garbage: &Garbage)
 }
 
 async fn keep_compacting(replica: &Replica, clock: &dyn Clock) {
-    let (garbage, pacer) = (replica.garbage(), Pacer::one_in(10));
+    let garbage = replica.garbage();
+    let pacer = Pacer::one_in(10);
     loop {
         garbage.added().await;
         tokio::time::sleep(GATHER).await;
         for (family, range) in garbage.take_emptied() {
-            let (engine, begun) = (Arc::clone(replica.engine()), clock.now());
+            let engine = Arc::clone(replica.engine());
+            let begun = clock.now();
             let step = tokio::task::spawn_blocking(move || {
                 engine.maintenance().compact_emptied(family, &range)
             });
@@ -99,7 +101,8 @@ async fn keep_compacting(replica: &Replica, clock: &dyn Clock) {
         }
         let mut regions = garbage.take();
         while !regions.is_empty() {
-            let (engine, begun) = (Arc::clone(replica.engine()), clock.now());
+            let engine = Arc::clone(replica.engine());
+            let begun = clock.now();
             let step = tokio::task::spawn_blocking(move || {
                 let waiting = compact_first(engine.as_ref(), &mut regions);
                 (regions, waiting)
@@ -133,8 +136,11 @@ async fn keep_compacting_gaps(replica: &Arc<Replica>, clock: &dyn Clock) {
 /// Removes regions from the start of `regions`, and compacts at most one range of them. Returns
 /// those that must wait for more garbage.
 fn compact_first(engine: &dyn Engine, regions: &mut Vec<GarbageRegion>) -> Vec<GarbageRegion> {
-    let (mut joined, mut waiting) = (Vec::<GarbageRegion>::new(), Vec::new());
-    let (mut gain, mut bytes, mut scanned) = (0, 0, 0);
+    let mut joined = Vec::<GarbageRegion>::new();
+    let mut waiting = Vec::new();
+    let mut gain = 0;
+    let mut bytes = 0;
+    let mut scanned = 0;
     let mut rest = std::mem::take(regions).into_iter();
     while scanned < JOINED_BYTES_MAX
         && let Some(mut region) = rest.next()
@@ -177,7 +183,8 @@ fn compact_first(engine: &dyn Engine, regions: &mut Vec<GarbageRegion>) -> Vec<G
 
 /// Estimates the bytes that compacting a region frees. Returns 0 if that is too small a part of it.
 fn gain_of(engine: &dyn Engine, region: &mut GarbageRegion) -> u64 {
-    let (range, known) = (region.range(), region.bytes + region.deleted_keys * KEY_BYTES);
+    let range = region.range();
+    let known = region.bytes + region.deleted_keys * KEY_BYTES;
     let stored = engine.maintenance().bytes_of(Family::Rows, &range);
     // A purged tombstone can hide a large value that no compaction has removed yet. Only the size
     // of the remaining rows reveals that. They are read again when the known garbage has doubled.
@@ -213,7 +220,8 @@ mod tests {
     const ROWS: u32 = 2_000;
 
     fn key(number: u32) -> Bytes {
-        let (table_epoch, partition) = (TableEpoch { table: 1, epoch: 0 }, number.to_be_bytes());
+        let table_epoch = TableEpoch { table: 1, epoch: 0 };
+        let partition = number.to_be_bytes();
         RowKey::new(table_epoch, Token::of_key(&partition), &partition, b"").into()
     }
 
@@ -221,8 +229,10 @@ mod tests {
     /// the job. Returns the size of the rows on disk in MiB, and the number of waiting regions.
     fn after_purging_every(step: usize) -> (u64, usize) {
         let (_folder, engine) = open_rocks();
-        let (random, garbage) = (Random::seeded(1), Garbage::default());
-        let (mut written, mut purged) = (Batch::default(), Batch::default());
+        let random = Random::seeded(1);
+        let garbage = Garbage::default();
+        let mut written = Batch::default();
+        let mut purged = Batch::default();
         for number in 0..ROWS {
             let value: Vec<u8> = (0..550).flat_map(|_| random.next_u64().to_le_bytes()).collect();
             written.put(Family::Rows, key(number), value);
@@ -234,7 +244,8 @@ mod tests {
         engine.commit(&written, Durability::Unsynced).unwrap();
         engine.flush().unwrap();
         engine.commit(&purged, Durability::Unsynced).unwrap();
-        let (mut regions, mut waiting) = (garbage.take(), 0);
+        let mut regions = garbage.take();
+        let mut waiting = 0;
         while !regions.is_empty() {
             waiting += compact_first(&engine, &mut regions).len();
         }
@@ -249,8 +260,9 @@ mod tests {
         for (removed, written, regions) in
             [(10, 10, 1), (9 << 20, 1 << 20, 1), (8 << 20, 1 << 20, 0)]
         {
-            let (ranges, garbage, mut batch) =
-                (Garbage::default(), Garbage::default(), Batch::default());
+            let ranges = Garbage::default();
+            let garbage = Garbage::default();
+            let mut batch = Batch::default();
             ranges.add(&key(1), removed, true);
             batch.put(Family::Rows, key(2), vec![0_u8; written]);
             let write = async { engine.commit(&batch, Durability::Synced).unwrap() };

@@ -57,7 +57,8 @@ impl<'a> Counts<'a> {
     /// Schedules a visit of the ring partitions whose garbage the commit loop has not counted.
     pub(super) async fn follow(&mut self) -> Option<Arc<Snapshot>> {
         let ReclaimerParts { cluster, replica, clock, age, .. } = self.parts;
-        let (backlog, ring) = (replica.commits().backlog(), cluster.snapshot()?.ring.partitions());
+        let backlog = replica.commits().backlog();
+        let ring = cluster.snapshot()?.ring.partitions();
         backlog.start(ring, replica.engine().as_ref()).ok()?;
         let snapshot = cluster.snapshot()?;
         if self.epoch == Some(snapshot.epoch()) {
@@ -69,8 +70,10 @@ impl<'a> Counts<'a> {
             let led: Vec<_> = ring.iter().filter(is_led).collect();
             for table in entry.tables.values() {
                 let table_epoch = table.table_epoch();
-                let (rules, wait) = (expiry_rules(table), snapshot.wait_of(table.id, *age));
-                let (id, mut unknown) = ((table.id.0, table.epoch), led.clone());
+                let rules = expiry_rules(table);
+                let wait = snapshot.wait_of(table.id, *age);
+                let id = (table.id.0, table.epoch);
+                let mut unknown = led.clone();
                 let mut delay =
                     if table.default_ttl > 0 { Duration::ZERO } else { interval_of(wait) };
                 match self.tables.as_ref().and_then(|it| it.tables.get(&id)) {
@@ -119,7 +122,8 @@ impl<'a> Counts<'a> {
 
     /// Stores some of the counts that have changed. After a failure, the next call tries again.
     pub(super) async fn save(&mut self) {
-        let (commits, now) = (self.parts.replica.commits(), self.parts.clock.now());
+        let commits = self.parts.replica.commits();
+        let now = self.parts.clock.now();
         let SaveBacklog { places, tables } = &mut self.unsaved;
         if places.is_empty() && now >= self.save_at {
             (*places, self.save_at) = (commits.backlog().take_changed(), now + SAVE_PAUSE);
@@ -131,7 +135,7 @@ impl<'a> Counts<'a> {
             return;
         }
         let left = places.len().saturating_sub(SAVED_PLACES_MAX);
-        let last = tables.as_ref().filter(|_| left == 0).cloned();
+        let last = if left == 0 { tables.clone() } else { None };
         if commits
             .commit(SaveBacklog { places: places[left..].to_vec(), tables: last })
             .await

@@ -179,15 +179,16 @@ impl PurgeTask<'_> {
     /// proposals of conditional statements count as hints.
     async fn check_no_hints(&self) -> Result<(), Blocked> {
         let ReclaimerParts { cluster, replica, clock, faults, .. } = self.parts;
-        let (me, (table_epoch, partition)) = (cluster.me(), self.place);
+        let me = cluster.me();
+        let (table_epoch, partition) = self.place;
         let group = GroupId::new(table_epoch, partition.number());
         if replica.has_hints(table_epoch, &self.snapshot.ring.partitions().tokens_of(partition))?
             || replica.has_old_proposal(group, clock.wall_us())
         {
             return Err(Blocked::By(me));
         }
-        let (TableEpoch { table, epoch: table_epoch }, partition) =
-            (table_epoch, partition.number());
+        let TableEpoch { table, epoch: table_epoch } = table_epoch;
+        let partition = partition.number();
         let members = self.snapshot.value.members.iter().map(|member| member.host);
         let others = members.filter(|host| {
             plant!(faults, PurgeByOwners, return *host != me && self.others.contains(host));
@@ -212,15 +213,16 @@ impl PurgeTask<'_> {
         }
         let mut missing = BTreeSet::new();
         for stretches in stretches_of(&all) {
-            let (body, digests) =
-                (encode(&stretches), stretches.iter().map(|it| it.digest).collect());
+            let body = encode(&stretches);
+            let digests = stretches.iter().map(|it| it.digest).collect();
             missing.extend(self.missing(PeerRequest::HoldingStretches, body, digests).await?);
         }
         for held in &mut all {
             held.stretch.take_if(|stretch| missing.contains(&stretch.digest));
         }
         for rows in single_rows_of(&all) {
-            let (body, digests) = (digested_body(&rows), rows.iter().map(|it| it.1).collect());
+            let body = digested_body(&rows);
+            let digests = rows.iter().map(|it| it.1).collect();
             missing.extend(self.missing(PeerRequest::HoldingRows, body, digests).await?);
         }
         let mut lists = (Vec::new(), Vec::new());
@@ -257,7 +259,8 @@ impl PurgeTask<'_> {
         let mut covering = BTreeSet::new();
         plant!(self.parts.faults, PurgeCoveringRanges, return Ok(covering));
         let len = |(span, _): &(Span, i64)| span.start.len() + span.end.len();
-        for spans in chunked(parts.iter().flat_map(deleted_spans), REQUEST_MAX, len) {
+        let deleted = parts.iter().flat_map(|(prefix, part)| deleted_spans(prefix, part));
+        for spans in chunked(deleted, REQUEST_MAX, len) {
             for host in [self.parts.cluster.me()].iter().chain(self.others) {
                 let mut spans = spans.clone();
                 while let Some(start) = spans.first().map(|(span, _)| span.start.clone()) {
@@ -331,7 +334,8 @@ impl PurgeTask<'_> {
     async fn purge(&self, held: Vec<Held<'_>>) -> Result<(), Blocked> {
         let created_us = self.parts.clock.wall_us();
         for stretches in stretches_of(&held) {
-            let (request, body) = (PeerRequest::PurgeStretches { created_us }, encode(&stretches));
+            let request = PeerRequest::PurgeStretches { created_us };
+            let body = encode(&stretches);
             let here = self.parts.replica.purge_stretches(stretches);
             join(self.tell_others(&request, &body), here).await.1?;
         }
@@ -367,7 +371,8 @@ impl PurgeTask<'_> {
 impl ReclaimerParts {
     /// Asks whether another member's clock has reached `time_us`. A lone node needs no witness.
     pub(super) async fn has_witness(&self, snapshot: &Snapshot, time_us: i64) -> bool {
-        let (cluster, members) = (&self.cluster, &snapshot.value.members);
+        let cluster = &self.cluster;
+        let members = &snapshot.value.members;
         // Without keys, this request only checks the time.
         let call = Call::applied(PeerRequest::DropExpired { expired_us: time_us }, Bytes::new());
         for host in members.iter().map(|member| member.host).filter(|host| *host != cluster.me()) {
@@ -394,7 +399,7 @@ fn single_rows_of(held: &[Held<'_>]) -> Vec<Vec<(Bytes, Digest)>> {
 }
 
 /// Returns the spans of keys that a part deletes, each with its timestamp. Null cells have none.
-fn deleted_spans((prefix, part): &(Bytes, Bytes)) -> Vec<(Span, i64)> {
+fn deleted_spans(prefix: &Bytes, part: &Bytes) -> Vec<(Span, i64)> {
     let Ok(ranges) = Ranges::decode(part) else { return Vec::new() };
     let key = |clustering: &Bytes| Bytes::from([&prefix[..], clustering].concat());
     let whole = KeyRange::prefix(prefix.clone());

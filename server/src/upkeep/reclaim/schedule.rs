@@ -139,12 +139,15 @@ impl Reclaimer {
     pub async fn run(&self) {
         let ReclaimerParts { clock, random, replica, faults, .. } = &self.parts;
         let jittered = |pause: Duration| clock.now() + pause / 2 + random.up_to(pause);
-        let (pacer, mut tick) =
-            (Pacer::one_in(VISITING_DIVISOR), self.round_interval().min(TICK_MAX));
-        let (mut visits, mut counts, mut due) =
-            (FuturesUnordered::new(), Counts::resume(&self.parts), Vec::new());
-        let (mut next_tick, mut next_round) = (jittered(tick), jittered(self.interval()));
-        let (mut aged_at, mut busy_since) = (clock.now(), None);
+        let pacer = Pacer::one_in(VISITING_DIVISOR);
+        let mut tick = self.round_interval().min(TICK_MAX);
+        let mut visits = FuturesUnordered::new();
+        let mut counts = Counts::resume(&self.parts);
+        let mut due = Vec::new();
+        let mut next_tick = jittered(tick);
+        let mut next_round = jittered(self.interval());
+        let mut aged_at = clock.now();
+        let mut busy_since = None;
         loop {
             while visits.len() < VISITS_MAX
                 && let Some(place) = due.pop()
@@ -205,12 +208,12 @@ impl Reclaimer {
     fn throttle(&self, urgent: Vec<TableId>, busy_for: Option<Duration>) {
         let handled = self.handled.swap(0, Ordering::Relaxed);
         let throttle = self.parts.replica.throttle();
-        match busy_for.filter(|_| !urgent.is_empty()) {
-            Some(time) => {
+        match busy_for {
+            Some(time) if !urgent.is_empty() => {
                 let rate = u128::from(handled) * ADMITTED_PER_1000 / time.as_millis().max(1);
                 throttle.limit(urgent, u32::try_from(rate).unwrap_or(u32::MAX));
             }
-            None => throttle.relax(),
+            _ => throttle.relax(),
         }
     }
 
@@ -222,7 +225,9 @@ impl Reclaimer {
         let backlog = self.parts.replica.commits().backlog();
         let places: Vec<_> = backlog.outlooks().keys().copied().collect();
         let is_fenced = self.parts.replica.is_fenced();
-        let (mut due, mut sums, mut since) = (Vec::new(), [0; 3], now);
+        let mut due = Vec::new();
+        let mut sums = [0; 3];
+        let mut since = now;
         let mut tables = BTreeMap::<_, (u64, u64)>::new();
         for place in places {
             let is_led = self.replicas_of(snapshot, place).is_some();
@@ -234,7 +239,8 @@ impl Reclaimer {
                 outlook.is_overcounted |= !is_fenced;
                 continue;
             }
-            let (forecast, at) = (&outlook.forecast, now - GRACE_US);
+            let forecast = &outlook.forecast;
+            let at = now - GRACE_US;
             let dead = forecast.dead(at, true);
             if is_round && (forecast.is_due(at, age, true) || outlook.is_blocked) {
                 outlook.scan_at_us = Some(now);

@@ -23,7 +23,8 @@ pub async fn join(engine: Arc<dyn Engine>, clock: Arc<dyn Clock>) {
         let searched = Arc::clone(&engine);
         let found = spawn_blocking(move || searched.maintenance().fragmented_ranges()).await;
         for range in found.ok().and_then(Result::ok).unwrap_or_default() {
-            let (engine, begun) = (Arc::clone(&engine), clock.now());
+            let engine = Arc::clone(&engine);
+            let begun = clock.now();
             if spawn_blocking(move || compact(engine.as_ref(), &range)).await.is_err() {
                 return;
             }

@@ -49,7 +49,8 @@ impl Reclaimer {
         compared_by: Option<&AntiEntropy>,
     ) -> bool {
         let ReclaimerParts { clock, replica, age, .. } = &self.parts;
-        let (backlog, at) = (replica.commits().backlog(), clock.wall_us() - GRACE_US);
+        let backlog = replica.commits().backlog();
+        let at = clock.wall_us() - GRACE_US;
         let before = {
             let mut outlooks = backlog.outlooks();
             let outlook = outlooks.entry(place).or_default();
@@ -70,7 +71,7 @@ impl Reclaimer {
                 let snapshot = self.parts.cluster.snapshot().ok_or(Blocked::Moved)?;
                 self.purge_task(&snapshot, place)?.check_members(clock.wall_us()).await?;
             }
-            let blocked_since_us = before.due_since_us.filter(|_| before.is_blocked);
+            let blocked_since_us = if before.is_blocked { before.due_since_us } else { None };
             self.scan(place, blocked_since_us, (!is_urgent).then_some(pacer), compared_by).await
         };
         let scanned = scanned.await;
@@ -110,11 +111,13 @@ impl Reclaimer {
     pub(in crate::upkeep) fn replicas_of<'a>(
         &self,
         snapshot: &'a Snapshot,
-        (table_epoch, partition): TablePartition,
+        place: TablePartition,
     ) -> Option<&'a [HostId]> {
+        let (table_epoch, partition) = place;
         let table = snapshot.table_by_id(TableId(table_epoch.table))?;
         let placement = &snapshot.keyspaces.get(&table.keyspace)?.placement;
-        let (me, alive) = (self.parts.cluster.me(), self.parts.cluster.alive());
+        let me = self.parts.cluster.me();
+        let alive = self.parts.cluster.alive();
         let replicas = placement.replicas(partition);
         let first = replicas.iter().find(|host| **host == me || alive.contains(host));
         let is_current = table.epoch == table_epoch.epoch && !placement.is_moving(partition);
@@ -125,7 +128,10 @@ impl Reclaimer {
     /// may do that, because nothing is purged. It ends at the first failure.
     pub(in crate::upkeep) async fn drop_expired_early(&self, table: TableId, rows: Vec<RowKey>) {
         let ReclaimerParts { cluster, replica, .. } = &self.parts;
-        let Some(snapshot) = cluster.snapshot().filter(|_| !replica.is_fenced()) else { return };
+        let Some(snapshot) = cluster.snapshot() else { return };
+        if replica.is_fenced() {
+            return;
+        }
         let Some(table) = snapshot.table_by_id(table) else { return };
         let Some(keyspace) = snapshot.keyspaces.get(&table.keyspace) else { return };
         let (_, expired_us) = self.times();
@@ -163,7 +169,8 @@ impl Reclaimer {
         let ReclaimerParts { cluster, clock, replica, age, .. } = &self.parts;
         let tokens = cluster.snapshot().ok_or(Blocked::Moved)?.ring.partitions().tokens_of(place.1);
         let mut survey = Survey::default();
-        let (mut rest, mut blocked) = (Some(span_of(place.0, &tokens)), None);
+        let mut rest = Some(span_of(place.0, &tokens));
+        let mut blocked = None;
         while let Some(span) = rest {
             match pacer {
                 Some(pacer) => pacer.wait(clock.now()).await,
@@ -182,7 +189,8 @@ impl Reclaimer {
             survey.keeps_dead_values = survey.age < signed_micros(KEPT_WAIT_MAX)
                 && !survey.rules.is_indexed
                 && blocked_since_us.is_none_or(|since| survey.now - since < survey.age);
-            let (begun, cpu) = (clock.now(), clock.thread_cpu_time());
+            let begun = clock.now();
+            let cpu = clock.thread_cpu_time();
             let (piece, mut found) = replica.survey(&span, &mut survey)?;
             pacer.inspect(|it| it.charge_time(clock.thread_cpu_time().saturating_sub(cpu), begun));
             if let Some(anti_entropy) = compared_by {
@@ -237,7 +245,8 @@ impl Reclaimer {
         snapshot: &'a Snapshot,
         place: TablePartition,
     ) -> Result<PurgeTask<'a>, Blocked> {
-        let (cluster, replicas) = (&self.parts.cluster, self.replicas_of(snapshot, place));
+        let cluster = &self.parts.cluster;
+        let replicas = self.replicas_of(snapshot, place);
         let (first, others) = replicas.and_then(<[_]>::split_first).ok_or(Blocked::Moved)?;
         if *first != cluster.me() {
             return Err(Blocked::By(*first));

@@ -87,7 +87,9 @@ pub(in crate::coord) fn page_request(
         let request = PeerRequest::ReadSelected(RangeRequest { start_len: 0, ..range });
         return (request, Body::from_iter([range_list(selected)]));
     }
-    if let Some(pushdown) = pushdown.filter(|_| wanted == RangeRequestKind::Evaluated) {
+    if let Some(pushdown) = pushdown
+        && wanted == RangeRequestKind::Evaluated
+    {
         let (seeks, pushdown) = (form != PageForm::Stored, pushdown.message().clone());
         let pushdown_len = len(&pushdown);
         let request = PeerRequest::EvaluateRange { range, seeks, pushdown_len, metadata_epoch };
@@ -104,7 +106,7 @@ pub(in crate::coord) fn page_request(
 pub(super) fn range_list(ranges: &[KeyRange]) -> Bytes {
     let mut list = RowList::default();
     for range in ranges {
-        let end = range.end().filter(|_| !range.is_single_key());
+        let end = if range.is_single_key() { None } else { range.end() };
         list.push(range.start(), end.map_or(&[], |end| end));
     }
     list.into_body()

@@ -319,8 +319,9 @@ impl<'a> SlicesRound<'a> {
         for (at, partition) in progress.partitions.into_iter().enumerate() {
             let PartitionRead { gather, answers, held, .. } = partition;
             // The range tombstones of the pages are already cut to the slices.
-            let within = (&KeyRange::all(), slices.read);
-            let (page, lacking) = coordinator.merge(within, merge_slices, answers, &held)?;
+            let range = &KeyRange::all();
+            let (page, lacking) =
+                coordinator.merge(range, slices.read, merge_slices, answers, &held)?;
             pages.push(page);
             if !lacking.is_empty() {
                 let (plan, wait) = (&*self.plans[at], ReplicaWait::new(speculation.clone()));

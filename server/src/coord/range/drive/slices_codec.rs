@@ -74,7 +74,7 @@ impl SlicesQuery {
         let mut list = RowList::default();
         let is_full = self.read_each(reader, |wanted, page| {
             let may_abridge = wanted == RangeRequestKind::Evaluated;
-            let pushdown = self.pushdown.as_deref().filter(|_| may_abridge);
+            let pushdown = if may_abridge { self.pushdown.as_deref() } else { None };
             let evaluated = pushdown.and_then(|it| evaluated_answer(&page, it));
             let (answer, body) = evaluated.unwrap_or_else(|| {
                 let form = PageForm::Unshadowed { may_abridge };

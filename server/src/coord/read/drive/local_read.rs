@@ -118,7 +118,7 @@ impl Coordinator {
         // The other replica hashes its whole row, and `row` may be only a part.
         let local_digest =
             encoded.as_ref().map_or_else(|| row.digest(), |it| blake3::hash(it).into());
-        let whole = encoded.filter(|_| !part.unused.is_empty());
+        let whole = if part.unused.is_empty() { None } else { encoded };
         let now = self.clock.now();
         let (host, retry_delay) =
             self.choose_digest_replica(candidates, table.speculative_retry, now);

@@ -51,8 +51,9 @@ impl Coordinator {
         };
         let found = self.search_built(&base, &search, deadline).await?;
         let (offered, frontier) = (found.view_and_row_keys(table_epoch), found.frontier);
-        let wanted = (read.range.clone(), read.order);
-        let mut round = ViewRound::new(wanted, offered, frontier, keys_max as usize, self.faults);
+        let range = read.range.clone();
+        let mut round =
+            ViewRound::new(range, read.order, offered, frontier, keys_max as usize, self.faults);
         while let Some(selection) = round.next_read() {
             let page = self.read_selected(&base, &selection, deadline).await?;
             let view_rows = |(key, row): (Bytes, RowCopy)| {

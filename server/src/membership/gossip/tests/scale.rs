@@ -38,7 +38,8 @@ async fn gossip_converges_in_a_large_cluster() {
     let converged = simulation.converge().await;
     println!("{NODES} nodes that start together see each other as live after {converged:.1?}");
 
-    let (bytes_before, cpu_before) = (simulation.network.sent_bytes(), cpu_time());
+    let bytes_before = simulation.network.sent_bytes();
+    let cpu_before = cpu_time();
     let mut probes = 0;
     for _ in 0..PERIOD_ROUNDS {
         probes += simulation.run_round().await;
@@ -76,7 +77,8 @@ struct Simulation {
 
 impl Simulation {
     fn new() -> Self {
-        let (random, mut metadata) = (Random::seeded(1), founded(1));
+        let random = Random::seeded(1);
+        let mut metadata = founded(1);
         metadata.members.extend((0..NODES).map(|number| Member {
             host: HostId(uuid::Uuid::from_u128(random.next_u128())),
             store: StoreId(random.next_u128()),
@@ -129,7 +131,8 @@ impl Simulation {
             tell(&node.handle, &node.cluster, &Phase::Member).await;
         }
         sleep(self.interval).await;
-        let (first, now) = (&self.nodes[0], SystemClock.now());
+        let first = &self.nodes[0];
+        let now = SystemClock.now();
         let entry = |id: &ChitchatId| (id.node_id.parse().unwrap(), id.generation_id);
         let mut heard: BTreeMap<HostId, u64> = first.live.borrow().keys().map(entry).collect();
         heard.remove(&first.cluster.me());

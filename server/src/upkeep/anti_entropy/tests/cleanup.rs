@@ -20,7 +20,9 @@ async fn a_partition_with_a_row_that_cannot_be_read_is_not_counted() {
 #[tokio::test]
 async fn cleanup_deletes_row_by_row_while_a_row_has_a_hint() {
     let nodes = cluster(3, Conflict::Lww).await;
-    let (replica, missed, other) = (&nodes[0].service.replica, nodes[1].host, nodes[2].host);
+    let replica = &nodes[0].service.replica;
+    let missed = nodes[1].host;
+    let other = nodes[2].host;
     nodes[0].write(0..1_000, 1).await;
     replica.keep_hints(vec![key(7).into()], &[missed]).await.unwrap();
     let tokens = Token::MIN..=Token::MAX;

@@ -77,7 +77,8 @@ async fn the_saved_journal_of_0_1_4_is_continued_unless_a_later_run_has_committe
         let missed = Bytes::from(key(7));
         let row = cell_bytes(1, 2, "missed");
         node.behind_its_back([7], Some(&row));
-        let (hash, len) = (hash_of(&missed, &row), u32::try_from(missed.len()).unwrap());
+        let hash = hash_of(&missed, &row);
+        let len = u32::try_from(missed.len()).unwrap();
         let entry = [&hash.to_be_bytes()[..], &len.to_be_bytes(), &missed[..]].concat();
         let [own, theirs] = [0, 1].map(|it| nodes[it].commits.store_identity().store);
         let spans = vec![span_of(TABLE_EPOCH, &(Token::MIN..=Token::MAX))];
@@ -125,7 +126,8 @@ async fn both_nodes_know_a_place_that_covers_the_rows_of_a_comparison() {
 #[tokio::test]
 async fn an_idle_node_removes_its_verified_records_and_then_writes_nothing() {
     let nodes = trusting().await;
-    let (node, engine) = (&nodes[0], nodes[0].engine.as_ref());
+    let node = &nodes[0];
+    let engine = nodes[0].engine.as_ref();
     let idle = async || {
         node.round().await;
         tokio::time::pause();
@@ -141,7 +143,8 @@ async fn an_idle_node_removes_its_verified_records_and_then_writes_nothing() {
 #[tokio::test]
 async fn a_backlog_waits_for_a_handoff_and_then_sends_each_row_once() {
     let nodes = trusting().await;
-    let (service, peer) = (&nodes[0].service, &nodes[1]);
+    let service = &nodes[0].service;
+    let peer = &nodes[1];
     for timestamp in [2, 3] {
         nodes[0].write(0..2_000, timestamp).await;
     }
@@ -192,7 +195,8 @@ async fn an_incomplete_round_shows_what_remains_and_why() {
 async fn a_long_round_shows_what_remains_before_it_ends() {
     let nodes = trusting().await;
     nodes[0].write(0..100, 2).await;
-    let (service, settle) = (&nodes[0].service, Duration::from_hours(1));
+    let service = &nodes[0].service;
+    let settle = Duration::from_hours(1);
     tokio::time::pause();
     let round = service.round_with(nodes[1].host, settle, service.clock.now());
     assert!(tokio::time::timeout(Duration::from_secs(45), round).await.is_err());
@@ -205,8 +209,8 @@ async fn sorted_rows_become_a_file_only_where_they_replace_no_row() {
     let node = &cluster(1, Conflict::Lww).await[0];
     let rows: BTreeSet<_> =
         (0..10_000).map(|it| (Bytes::from(key(it)), cell_bytes(1, 1, "value"))).collect();
-    let (page, span) =
-        (rows.into_iter().collect::<RowList>(), span_of(TABLE_EPOCH, &(Token::MIN..=Token::MAX)));
+    let page = rows.into_iter().collect::<RowList>();
+    let span = span_of(TABLE_EPOCH, &(Token::MIN..=Token::MAX));
     let page = page.into_body();
     assert_eq!(node.service.replica.load(&span, vec![page.clone()]).await, Ok(true));
     node.write([7], 2).await;
@@ -218,12 +222,15 @@ async fn sorted_rows_become_a_file_only_where_they_replace_no_row() {
 #[tokio::test]
 async fn a_copy_reads_each_row_once_and_the_next_copy_only_what_has_changed() {
     let nodes = cluster(3, Conflict::Lww).await;
-    let (new, source, other) = (&nodes[0], &nodes[1], &nodes[2]);
+    let new = &nodes[0];
+    let source = &nodes[1];
+    let other = &nodes[2];
     write_to_all(&nodes[1..], 0..20_000, 1).await;
     other.service.run_session(&other.share(source), Mode::Repair).await;
     let streaming = Streaming::new(Arc::clone(&new.service));
     let read = |node: &Node| node.engine.maintenance().stats().rows_read;
-    let (before, partitions) = ([source, other].map(read), [0, 1, 2, 3, 4, 5, 6, 7]);
+    let before = [source, other].map(read);
+    let partitions = [0, 1, 2, 3, 4, 5, 6, 7];
     assert!(streaming.copy("app", source.host, &partitions).await.is_whole);
     source.write([1], 2).await;
     other.write([2], 2).await;

@@ -89,7 +89,8 @@ fn key(partition: &[u8], clustering: &[u8]) -> Bytes {
 
 /// Returns a row with one map element.
 fn element(path: u32, expiry: Expiry, value: Option<Vec<u8>>) -> Row {
-    let (mut row, stamp) = (Row::default(), WriteStamp { timestamp: path.into(), operation: 1 });
+    let mut row = Row::default();
+    let stamp = WriteStamp { timestamp: path.into(), operation: 1 };
     let path = path.to_be_bytes().to_vec().into();
     row.set_element(COLUMN, path, stamp, expiry, value.map(Bytes::from));
     row
@@ -117,7 +118,8 @@ impl Reclaimer {
 
     /// The numbers of rows and of confirmations.
     fn counts(&self) -> [usize; 2] {
-        let (engine, all) = (self.parts.replica.engine(), KeyRange::all());
+        let engine = self.parts.replica.engine();
+        let all = KeyRange::all();
         [Family::Rows, Family::Derived]
             .map(|it| engine.rows(it, &all, Order::Forward, usize::MAX).unwrap().len())
     }
@@ -151,7 +153,8 @@ async fn an_expired_row_of_a_time_series_is_read_three_times_and_never_rewritten
 #[tokio::test(start_paused = true)]
 async fn after_a_crash_no_row_is_read_before_its_time_and_all_garbage_is_purged() {
     for is_saved in [true, false] {
-        let (disk, clock) = (MemoryDisk::new(), Arc::new(ManualClock::following_tokio()));
+        let disk = MemoryDisk::new();
+        let clock = Arc::new(ManualClock::following_tokio());
         let expiry = Expiry::At(clock.wall_us() + signed_micros(2 * TWO_ROUNDS));
         let first = start_on(&disk, clock.clone(), AGE).await;
         first.append(0..100, expiry).await;
@@ -166,7 +169,8 @@ async fn after_a_crash_no_row_is_read_before_its_time_and_all_garbage_is_purged(
         assert_eq!(second.counts(), [100, 1]);
         age().await;
         tokio::time::sleep(3 * SAVE_PAUSE).await;
-        let (engine, outlooks) = (second.parts.replica.engine(), KeyRange::prefix("outlook/"));
+        let engine = second.parts.replica.engine();
+        let outlooks = KeyRange::prefix("outlook/");
         let left = engine.rows(Family::Local, &outlooks, Order::Forward, 1).unwrap();
         assert_eq!((second.counts(), left.len()), ([0; 2], 0));
     }
@@ -202,7 +206,8 @@ async fn all_dead_rows_of_a_ring_partition_are_purged_within_two_rounds_of_their
 
 #[tokio::test(start_paused = true)]
 async fn range_tombstones_are_purged_from_a_partition_that_keeps_getting_new_ones() {
-    let (reclaimer, head) = (started().await, key(b"queue", b""));
+    let reclaimer = started().await;
+    let head = key(b"queue", b"");
     let deleted = |number: u8| range_tombstone(&[number], Some(&[number, 9]), 100).encode();
     for number in 0..3 {
         let row = element(1, Expiry::Never, Some(vec![7])).encode();
@@ -221,7 +226,8 @@ async fn range_tombstones_are_purged_from_a_partition_that_keeps_getting_new_one
 
 #[tokio::test(start_paused = true)]
 async fn expired_elements_lose_their_values_and_are_purged_from_a_row_that_keeps_changing() {
-    let (reclaimer, key) = (started().await, key(b"map", b""));
+    let reclaimer = started().await;
+    let key = key(b"map", b"");
     let mut live = element(0, Expiry::At(i64::MAX), Some(vec![7; 100]));
     reclaimer.write(key.clone(), live.encode()).await;
     for path in 1..=100 {
@@ -242,7 +248,8 @@ async fn expired_elements_lose_their_values_and_are_purged_from_a_row_that_keeps
 
 #[tokio::test(start_paused = true)]
 async fn a_live_row_is_not_read_until_its_column_is_dropped() {
-    let (reclaimer, key) = (started().await, key(b"map", b""));
+    let reclaimer = started().await;
+    let key = key(b"map", b"");
     reclaimer.write(key.clone(), element(1, Expiry::Never, Some(vec![7; 10])).encode()).await;
     tokio::time::sleep(TWO_ROUNDS).await;
     assert_eq!(reclaimer.rows_read(), 0);
@@ -254,9 +261,10 @@ async fn a_live_row_is_not_read_until_its_column_is_dropped() {
 
 #[tokio::test(start_paused = true)]
 async fn a_read_repair_right_after_a_purge_does_not_restore_the_cells() {
-    let (reclaimer, key) = (started().await, key(b"map", b""));
-    let (live, removed) =
-        (element(0, Expiry::Never, Some(vec![7])), element(1, Expiry::Never, None));
+    let reclaimer = started().await;
+    let key = key(b"map", b"");
+    let live = element(0, Expiry::Never, Some(vec![7]));
+    let removed = element(1, Expiry::Never, None);
     let mut both = live.clone();
     both.merge(&removed);
     reclaimer.write(key.clone(), both.encode()).await;
@@ -271,7 +279,8 @@ async fn a_read_repair_right_after_a_purge_does_not_restore_the_cells() {
 
 #[tokio::test(start_paused = true)]
 async fn while_a_member_is_down_nothing_is_dropped_and_the_backlog_is_reported() {
-    let (reclaimer, key) = (started().await, key(b"map", b""));
+    let reclaimer = started().await;
+    let key = key(b"map", b"");
     let with = |members: Vec<_>| {
         |it: schema::ClusterMetadata| schema::ClusterMetadata { epoch: it.epoch + 1, members, ..it }
     };
