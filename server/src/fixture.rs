@@ -12,7 +12,7 @@ use schema::testing::{after, create_keyspace, create_table, formed, founded};
 use schema::{ClusterMetadata, Member, MetadataChange, Snapshot, TableSpec};
 use tokio::sync::Semaphore;
 
-use crate::clock::{Random, SystemClock};
+use crate::clock::{Clock, Random, SystemClock};
 use crate::cluster::Cluster;
 use crate::coord::{BACKGROUND_MAX, CoordinatorParts, ReplicaPlanCache, Timeouts};
 use crate::faults::Faults;
@@ -26,6 +26,7 @@ use crate::store::engine::{Batch, Durability, Engine, Family};
 use crate::store::rocks::{RocksEngine, RocksOptions};
 use crate::store::simulated::MemoryDisk;
 use crate::store::{OpenStore, open_in_memory};
+use crate::upkeep::JobContext;
 
 /// A timeout that is long enough even on a busy machine.
 pub(crate) const WAIT: Duration = Duration::from_secs(20);
@@ -206,6 +207,19 @@ pub(crate) fn pool_options() -> PoolOptions {
 pub(crate) fn peers_of(cluster: &Arc<Cluster>, store: StoreId, address: SocketAddr) -> Peers {
     let pool = Pool::new(Arc::new(FixedHello(cluster.me(), store, address)), pool_options());
     Peers { cluster: Arc::clone(cluster), pool: Arc::new(pool), clock: Arc::new(SystemClock) }
+}
+
+/// The context of a job on a node without peers.
+pub(crate) fn job_context(
+    cluster: &Arc<Cluster>,
+    replica: Arc<Replica>,
+    clock: Arc<dyn Clock>,
+) -> JobContext {
+    let address = ([127, 0, 0, 1], 0).into();
+    let peers = peers_of(cluster, replica.store_identity().store, address);
+    let peers = Peers { clock: Arc::clone(&clock), ..peers };
+    let cluster = Arc::clone(cluster);
+    JobContext { cluster, peers, replica, clock, random: Random::seeded(1), faults: Faults::NONE }
 }
 
 pub(crate) fn coordinator_parts(peers: Peers, replica: Replica, seed: u64) -> CoordinatorParts {

@@ -40,13 +40,14 @@ use crate::store::commit::{CommitHandle, CommitLoop, QueueLimits, queue};
 use crate::store::engine::Engine;
 use crate::store::records::clock_bound;
 use crate::trace::{TraceLimits, Traces};
-use crate::upkeep::anti_entropy::{AntiEntropy, AntiEntropyOptions, AntiEntropyParts, Streaming};
+use crate::upkeep::JobContext;
+use crate::upkeep::anti_entropy::{AntiEntropy, AntiEntropyOptions, Streaming};
 use crate::upkeep::handoff::{HandOff, HandOffProgress};
 use crate::upkeep::index::IndexWorker;
 use crate::upkeep::moves::{DepartureState, MoveProgress, Moves, PastReports};
 use crate::upkeep::pass::Pass;
 use crate::upkeep::reclaim::change_logs::LogRetention;
-use crate::upkeep::reclaim::schedule::{Reclaimer, ReclaimerParts};
+use crate::upkeep::reclaim::schedule::Reclaimer;
 use crate::upkeep::scrub::Scrub;
 
 /// The interval of an internode connection's liveness check. The connection is closed after ten
@@ -72,6 +73,7 @@ pub(super) struct NodeParts {
     pub(super) engine: Arc<dyn Engine>,
     pub(super) commits: CommitHandle,
     pub(super) cluster: Arc<Cluster>,
+    pub(super) job_context: JobContext,
     pub(super) auth: AuthParts,
     pub(super) introduction: Arc<NodeHandshake>,
     pub(super) witness: Arc<Witness>,
@@ -142,19 +144,16 @@ impl NodeParts {
         let serial =
             Serial::new(coordinator.clone(), write_clock.clone(), SerialLimits::of(&config));
         let serial = Arc::new(serial);
-        let anti_entropy = Arc::new(AntiEntropy::new(AntiEntropyParts {
-            cluster: Arc::clone(&cluster),
-            metadata_cache: Arc::clone(&metadata_cache),
-            peers: peers.clone(),
-            replica: Arc::clone(&replica),
-            digests: digests(&config, &engine, &commits, &clock),
+        let job_context = job_context(&coordinator, peers.clone());
+        let anti_entropy = Arc::new(AntiEntropy::new(
+            job_context.clone(),
+            Arc::clone(&metadata_cache),
+            digests(&config, &engine, &commits, &clock),
             fence,
-            serial: Some(Arc::clone(&serial)),
-            scrub: scrub(&engine, &clock, &threads),
-            clock: Arc::clone(&clock),
-            random: random.clone(),
-            options: anti_entropy_options(&config),
-        }));
+            scrub(&engine, &clock, &threads),
+            Some(Arc::clone(&serial)),
+            anti_entropy_options(&config),
+        ));
         let (mut proposals, queued) = Proposals::new(
             peers.clone(),
             Arc::clone(&metadata_cache),
@@ -165,8 +164,9 @@ impl NodeParts {
         plant!(faults, LetBlankSeedVote, {
             proposals = proposals.voting_as(commits.store_identity().retired());
         });
+        let reclaimer = Reclaimer::new(job_context.clone(), Arc::clone(&witness), config.gc.age);
         let parts = Self {
-            reclaimer: reclaimer(&config, &coordinator, peers.clone(), &witness),
+            reclaimer: Arc::new(reclaimer),
             reports: Arc::new(Reports::new(peers.clone())),
             clock,
             write_clock,
@@ -176,6 +176,7 @@ impl NodeParts {
             engine,
             commits,
             cluster,
+            job_context,
             auth,
             introduction,
             witness,
@@ -324,43 +325,30 @@ impl NodeParts {
 
     pub(super) fn handoff(&self) -> HandOff {
         HandOff {
-            cluster: Arc::clone(&self.cluster),
-            peers: self.peers.clone(),
-            replica: Arc::clone(&self.replica),
-            clock: Arc::clone(&self.clock),
+            node: self.job_context.clone(),
             anti_entropy: Arc::clone(&self.anti_entropy),
             rate: self.config.hints.rate.bytes(),
             progress: Arc::clone(&self.handoff),
-            faults: self.config.faults(),
         }
     }
 
     pub(super) fn pass(&self) -> Pass {
         Pass {
-            cluster: Arc::clone(&self.cluster),
-            replica: Arc::clone(&self.replica),
+            node: self.job_context.clone(),
             anti_entropy: Arc::clone(&self.anti_entropy),
             reclaimer: Arc::clone(&self.reclaimer),
             scrub: scrub(&self.engine, &self.clock, &self.threads),
-            clock: Arc::clone(&self.clock),
             interval: self.config.repair.scrub_interval,
         }
     }
 
     pub(super) fn log_retention(&self) -> LogRetention {
-        LogRetention {
-            cluster: Arc::clone(&self.cluster),
-            replica: Arc::clone(&self.replica),
-            clock: Arc::clone(&self.clock),
-            limits: self.config.cdc.clone(),
-        }
+        LogRetention { node: self.job_context.clone(), limits: self.config.cdc.clone() }
     }
 
     pub(super) fn index_worker(&self) -> IndexWorker {
         IndexWorker {
-            cluster: Arc::clone(&self.cluster),
-            replica: Arc::clone(&self.replica),
-            clock: Arc::clone(&self.clock),
+            node: self.job_context.clone(),
             vector_bytes_max: memory_sizes(&self.config, &self.threads).vectors,
             reclaimer: Arc::clone(&self.reclaimer),
             view_filter: plan::view_filter,
@@ -369,21 +357,16 @@ impl NodeParts {
 
     pub(super) fn moves(&self, front: &Arc<Front>) -> Moves {
         Moves {
-            cluster: Arc::clone(&self.cluster),
+            node: self.job_context.clone(),
             proposals: Arc::clone(&self.proposals),
             streaming: Streaming::new(Arc::clone(&self.anti_entropy)),
             serial: Arc::clone(&self.serial),
-            replica: Arc::clone(&self.replica),
-            clock: Arc::clone(&self.clock),
-            random: self.random.clone(),
             settle: self.config.moves.settle,
             progress: Arc::clone(&self.moves),
             clients: front.clone(),
             gone: Arc::clone(&self.gone),
             removing: Mutex::default(),
-            peers: self.peers.clone(),
             handed_logs: Mutex::default(),
-            faults: self.config.faults(),
             past_reports: PastReports::default(),
         }
     }
@@ -593,26 +576,18 @@ fn anti_entropy_options(config: &Config) -> AntiEntropyOptions {
         moves_bytes_per_second: config.moves.bytes_per_second.bytes(),
         age_max: config.gc.age / 2,
         answer_wait: Duration::from_mins(1),
-        faults: config.faults(),
     }
 }
 
-fn reclaimer(
-    config: &Config,
-    coordinator: &Coordinator,
-    peers: Peers,
-    witness: &Arc<Witness>,
-) -> Arc<Reclaimer> {
-    Arc::new(Reclaimer::new(ReclaimerParts {
+fn job_context(coordinator: &Coordinator, peers: Peers) -> JobContext {
+    JobContext {
         cluster: Arc::clone(&coordinator.cluster),
         peers,
         replica: Arc::clone(&coordinator.replica),
         clock: Arc::clone(&coordinator.clock),
         random: coordinator.random.clone(),
-        witness: Arc::clone(witness),
-        age: config.gc.age,
-        faults: config.faults(),
-    }))
+        faults: coordinator.faults,
+    }
 }
 
 fn scrub(engine: &Arc<dyn Engine>, clock: &Arc<dyn Clock>, threads: &Threads) -> Arc<Scrub> {

@@ -371,22 +371,16 @@ impl NodeParts {
         jobs.start("logged batches", async move {
             coordinator.logged_batches().run_replay(age_max).await;
         });
-        let faults = self.config.faults();
-        let health = upkeep::disk_health::watch(self.replica.clone(), self.cluster.clone(), faults);
-        jobs.start("disk health", health);
+        jobs.start("disk health", upkeep::disk_health::watch(self.job_context.clone()));
         jobs.start("paxos", Arc::clone(&self.serial).run());
         let reclaimer = Arc::clone(&self.reclaimer);
         jobs.start_on(&bulk, "purge", async move { reclaimer.run().await });
         let (peers, proposals) = (self.peers.clone(), Arc::clone(&self.proposals));
         jobs.start("waits", upkeep::waits::keep(peers, proposals, self.config.gc.clone()));
         jobs.start_on(&bulk, "daily pass", self.pass().run());
-        let (replica, clock) = (Arc::clone(&self.replica), Arc::clone(&self.clock));
         let receipt_age = self.config.counters.receipt_age;
-        jobs.start_on(
-            &bulk,
-            "receipts",
-            upkeep::reclaim::receipts::run(Arc::clone(&self.cluster), replica, clock, receipt_age),
-        );
+        let receipts = upkeep::reclaim::receipts::run(self.job_context.clone(), receipt_age);
+        jobs.start_on(&bulk, "receipts", receipts);
         jobs.start_on(&bulk, "change logs", self.log_retention().run());
         jobs.start_on(&bulk, "indexes", self.index_worker().run());
         let moves = self.moves(front);

@@ -61,15 +61,12 @@ use self::shared_ranges::{SharedRanges, held, shares};
 use self::trust::Trust;
 use self::turns::Turns;
 use self::verified::VerifiedRounds;
-use crate::clock::{Clock, Random};
-use crate::cluster::Cluster;
 use crate::counter::Counter;
-use crate::faults::Faults;
 use crate::pacer::Pacer;
-use crate::peer::Peers;
 use crate::register::MetadataCache;
-use crate::replica::{Digests, Fence, Replica};
+use crate::replica::{Digests, Fence};
 use crate::serial::Serial;
+use crate::upkeep::JobContext;
 use crate::upkeep::scrub::Scrub;
 
 pub use history::PeerRepairStatus;
@@ -106,49 +103,20 @@ pub struct AntiEntropyOptions {
     pub age_max: Duration,
     /// The timeout of one request.
     pub answer_wait: Duration,
-    /// Injected faults.
-    pub faults: Faults,
-}
-
-/// The components that anti-entropy depends on.
-pub struct AntiEntropyParts {
-    /// Liveness and ring ownership.
-    pub cluster: Arc<Cluster>,
-    /// Fetches newer metadata when a peer reports some.
-    pub metadata_cache: Arc<MetadataCache>,
-    /// Connections to other nodes.
-    pub peers: Peers,
-    /// The local replica.
-    pub replica: Arc<Replica>,
-    /// The Merkle trees of whole ring partitions.
-    pub digests: Arc<Digests>,
-    /// Raised while the local replica may lack acknowledged writes.
-    pub fence: Arc<Fence>,
-    /// Verifies the table files on disk.
-    pub scrub: Arc<Scrub>,
-    /// Recovers the Paxos state of a fenced store. Only tests of repair itself leave it out.
-    pub serial: Option<Arc<Serial>>,
-    /// The clock for ages and deadlines.
-    pub clock: Arc<dyn Clock>,
-    /// The source of jitter.
-    pub random: Random,
-    /// The settings.
-    pub options: AntiEntropyOptions,
 }
 
 /// The anti-entropy service of one node.
 pub struct AntiEntropy {
-    cluster: Arc<Cluster>,
+    node: JobContext,
     metadata_cache: Arc<MetadataCache>,
-    peers: Peers,
-    replica: Arc<Replica>,
+    /// The Merkle trees of whole ring partitions.
     digests: Arc<Digests>,
+    /// Raised while the local replica may lack acknowledged writes.
     fence: Arc<Fence>,
     scrub: Arc<Scrub>,
+    /// Recovers the Paxos state of a fenced store. Only tests of repair itself leave it out.
     serial: Option<Arc<Serial>>,
-    clock: Arc<dyn Clock>,
     begun: Instant,
-    random: Random,
     options: AntiEntropyOptions,
     pacer: Pacer,
     /// The rate limiter for streaming and for the recovery of a fenced store.
@@ -196,20 +164,16 @@ impl std::fmt::Debug for AntiEntropy {
 
 impl AntiEntropy {
     /// Creates the service and loads the repair history. [`Self::run`] starts the work.
-    pub fn new(parts: AntiEntropyParts) -> Self {
-        let AntiEntropyParts {
-            cluster,
-            metadata_cache,
-            peers,
-            replica,
-            digests,
-            fence,
-            scrub,
-            serial,
-            clock,
-            random,
-            options,
-        } = parts;
+    pub fn new(
+        node: JobContext,
+        metadata_cache: Arc<MetadataCache>,
+        digests: Arc<Digests>,
+        fence: Arc<Fence>,
+        scrub: Arc<Scrub>,
+        serial: Option<Arc<Serial>>,
+        options: AntiEntropyOptions,
+    ) -> Self {
+        let JobContext { replica, clock, random, .. } = &node;
         let history =
             RepairHistory::load(replica.engine().as_ref(), replica.store_identity().store);
         Self {
@@ -217,17 +181,13 @@ impl AntiEntropy {
             comparing: Pacer::one_in(peers::COMPARING_DIVISOR),
             comparisons: Semaphore::new(options.concurrency.max(1)),
             trust: Trust::new(&options, replica.commits().journal(), random.next_u64()),
-            cluster,
             metadata_cache,
-            peers,
-            replica,
             digests,
             fence,
             scrub,
             serial,
             begun: clock.now(),
-            clock,
-            random,
+            node,
             pacer: Pacer::new(options.bytes_per_second, BURST),
             moves_pacer: Pacer::new(options.moves_bytes_per_second, BURST),
             options,
@@ -253,7 +213,7 @@ impl AntiEntropy {
 
     /// Returns the number of local rows that are known to be unreadable.
     pub fn unreadable(&self) -> u64 {
-        self.replica.count_unreadable() as u64
+        self.node.replica.count_unreadable() as u64
     }
 
     /// Returns the repair status for each table and peer, without the time of each ring partition.
@@ -267,9 +227,9 @@ impl AntiEntropy {
     }
 
     fn statuses(&self, by_partition: bool) -> Vec<PeerRepairStatus> {
-        let Some(snapshot) = self.cluster.snapshot() else { return Vec::new() };
-        let store = self.replica.store_identity().store;
-        let shares = shares(&snapshot, self.cluster.me());
+        let Some(snapshot) = self.node.cluster.snapshot() else { return Vec::new() };
+        let store = self.node.replica.store_identity().store;
+        let shares = shares(&snapshot, self.node.cluster.me());
         self.show(store, &shares, by_partition)
     }
 
@@ -279,7 +239,7 @@ impl AntiEntropy {
         shares: &[SharedRanges],
         by_partition: bool,
     ) -> Vec<PeerRepairStatus> {
-        let mut shown = self.history.show(store, shares, self.clock.wall_us(), by_partition);
+        let mut shown = self.history.show(store, shares, self.node.clock.wall_us(), by_partition);
         for (status, share) in shown.iter_mut().zip(shares) {
             status.failure = status.failure.take().or_else(|| self.lags.failure_of(share.peer));
         }
@@ -288,10 +248,10 @@ impl AntiEntropy {
 
     /// Returns the Merkle root of each local ring partition, by table and partition number.
     pub async fn roots(&self) -> BTreeMap<String, BTreeMap<u16, String>> {
-        let Some(snapshot) = self.cluster.snapshot() else { return BTreeMap::new() };
+        let Some(snapshot) = self.node.cluster.snapshot() else { return BTreeMap::new() };
         let partitions = snapshot.ring.partitions();
         let mut roots = BTreeMap::new();
-        for (table_epoch, table, held) in held(&snapshot, self.cluster.me()) {
+        for (table_epoch, table, held) in held(&snapshot, self.node.cluster.me()) {
             let of_table: &mut BTreeMap<_, _> = roots.entry(table).or_default();
             for partition in held {
                 let number = partition.number();
@@ -319,8 +279,8 @@ impl AntiEntropy {
     /// Recovers a fenced store, and keeps the history.
     async fn run_background(&self) {
         let mut recovery = Recovery::new(self);
-        let mut store_identity = self.replica.watch_store_identity();
-        let mut next_round = self.clock.now() + self.pause();
+        let mut store_identity = self.node.replica.watch_store_identity();
+        let mut next_round = self.node.clock.now() + self.pause();
         loop {
             if !self.fence.is_exchanged() {
                 if !recovery.attempt().await {
@@ -336,40 +296,40 @@ impl AntiEntropy {
             }
             self.forget_ended();
             // A write, a read repair or a deletion may have replaced some.
-            self.replica.unreadable_rows();
+            self.node.replica.unreadable_rows();
             if !self.fence.is_up() {
                 self.keep_times().await;
                 self.count_round(None);
             }
-            next_round = self.clock.now() + self.pause();
+            next_round = self.node.clock.now() + self.pause();
         }
     }
 
     fn uptime(&self) -> Duration {
-        self.clock.now().saturating_duration_since(self.begun)
+        self.node.clock.now().saturating_duration_since(self.begun)
     }
 
     /// Returns 0.5 to 1.5 times the interval, so that nodes do not run in lockstep.
     fn pause(&self) -> Duration {
-        self.options.interval / 2 + self.random.up_to(self.options.interval)
+        self.options.interval / 2 + self.node.random.up_to(self.options.interval)
     }
 
     async fn wait_to_fetch(&self) {
-        let mut epochs = self.cluster.watch_epoch();
+        let mut epochs = self.node.cluster.watch_epoch();
         // A metadata change and a timeout both lead to another attempt.
         let _ = tokio::time::timeout(FETCH_PAUSE, epochs.changed()).await;
     }
 
     /// Persists the last repair times if they have advanced far enough.
     async fn keep_times(&self) {
-        let Some(snapshot) = self.cluster.snapshot() else { return };
-        let store = self.replica.store_identity().store;
-        let shares = &shares(&snapshot, self.cluster.me());
+        let Some(snapshot) = self.node.cluster.snapshot() else { return };
+        let store = self.node.replica.store_identity().store;
+        let shares = &shares(&snapshot, self.node.cluster.me());
         let news = self.history.news(store, shares, self.age_max_us() / 16);
         if news.is_empty() {
             return;
         }
-        match self.replica.note_exchange_times(news.clone()).await {
+        match self.node.replica.note_exchange_times(news.clone()).await {
             Ok(()) => self.history.keep(store, news),
             Err(error) => tracing::debug!(%error, "could not save repair times, will retry"),
         }
@@ -381,13 +341,18 @@ impl AntiEntropy {
         self.verified.note_session(share.peer, outcome);
         let failure = outcome.failure.as_ref().map(ToString::to_string);
         // With a time in the future, `recall` would report rows that are written later as purged.
-        let wall_us = self.clock.wall_us();
-        self.history.note(share, self.cluster.witnessed_us(wall_us).unwrap_or(wall_us), failure);
+        let wall_us = self.node.clock.wall_us();
+        self.history.note(
+            share,
+            self.node.cluster.witnessed_us(wall_us).unwrap_or(wall_us),
+            failure,
+        );
     }
 
     fn log(&self, peer: HostId, outcome: &SessionOutcome) {
-        let name =
-            || self.cluster.snapshot().map_or_else(|| peer.to_string(), |it| it.node_name(peer));
+        let name = || {
+            self.node.cluster.snapshot().map_or_else(|| peer.to_string(), |it| it.node_name(peer))
+        };
         match &outcome.failure {
             Some(failure) if !failure.is_expected() => {
                 tracing::warn!(peer = name(), %failure, "repair with a peer is incomplete, will retry");
@@ -409,7 +374,7 @@ impl AntiEntropy {
 
     /// Drops the digests and history of table epochs that have ended.
     fn forget_ended(&self) {
-        let Some(snapshot) = self.cluster.snapshot() else { return };
+        let Some(snapshot) = self.node.cluster.snapshot() else { return };
         let is_kept = |table_epoch: schema::TableEpoch| {
             snapshot.epoch_state(TableId(table_epoch.table), table_epoch.epoch) != EpochState::Ended
         };

@@ -6,12 +6,10 @@
 //!
 //! The job samples the numbers of the commit queue, so a commit does not read the clock.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use crate::cluster::Cluster;
-use crate::faults::{Faults, plant};
-use crate::replica::Replica;
+use crate::faults::plant;
+use crate::upkeep::JobContext;
 
 /// The time between two samples.
 const PAUSE: Duration = Duration::from_millis(250);
@@ -24,7 +22,8 @@ const STALL_PAUSES: usize = 4;
 const RECOVERY_SAMPLES: usize = 12;
 
 /// Runs until the task is dropped.
-pub async fn watch(replica: Arc<Replica>, cluster: Arc<Cluster>, faults: Faults) {
+pub async fn watch(node: JobContext) {
+    let JobContext { cluster, replica, faults, .. } = node;
     // The end of the queue at each of the last samples, oldest first.
     let mut ends = [0; STALL_PAUSES];
     let mut history = History::default();

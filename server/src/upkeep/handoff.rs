@@ -37,12 +37,8 @@ use tokio::time::timeout_at;
 use self::delivery::Deliveries;
 use self::log::HandOffLog;
 pub use self::progress::{HandOffProgress, TargetProgress};
-use crate::clock::Clock;
-use crate::cluster::Cluster;
-use crate::faults::Faults;
-use crate::peer::Peers;
-use crate::replica::Replica;
 use crate::store::hint_targets::HintTargets;
+use crate::upkeep::JobContext;
 use crate::upkeep::anti_entropy::AntiEntropy;
 
 /// The interval between rounds while liveness does not change.
@@ -50,22 +46,14 @@ const PAUSE: Duration = Duration::from_secs(1);
 
 /// Delivers hints continuously.
 pub struct HandOff {
-    /// Liveness and ring ownership.
-    pub cluster: Arc<Cluster>,
-    /// Connections to other nodes.
-    pub peers: Peers,
-    /// The local replica, which stores the rows and their hints.
-    pub replica: Arc<Replica>,
+    /// The shared parts of this node.
+    pub node: JobContext,
     /// Learns the hashes of the sent rows, so that it need not compare them.
     pub anti_entropy: Arc<AntiEntropy>,
-    /// The clock for deadlines.
-    pub clock: Arc<dyn Clock>,
     /// The rate limit per target node, in bytes of rows per second.
     pub rate: u64,
     /// Delivery statistics.
     pub progress: Arc<HandOffProgress>,
-    /// Injected faults.
-    pub faults: Faults,
 }
 
 impl HandOff {
@@ -76,18 +64,19 @@ impl HandOff {
 
     /// Each round starts a pass for the targets that have none.
     async fn keep_delivering(&self) {
-        let log = HandOffLog::new(Arc::clone(&self.cluster), Arc::clone(&self.clock));
-        let (deliveries, mut liveness) = (Deliveries::new(log), self.cluster.watch_liveness());
+        let log = HandOffLog::new(self.node.clone());
+        let (deliveries, mut liveness) = (Deliveries::new(log), self.node.cluster.watch_liveness());
         let (mut running, mut passes) = (BTreeSet::new(), FuturesUnordered::new());
         loop {
             liveness.mark_unchanged();
-            let (targets, now) = (self.targets().hosts(), self.clock.now());
+            let (targets, now) = (self.targets().hosts(), self.node.clock.now());
             self.progress.retain(&targets);
-            deliveries.retain(|host| targets.contains(host) && self.cluster.alive().contains(host));
+            deliveries
+                .retain(|host| targets.contains(host) && self.node.cluster.alive().contains(host));
             deliveries.log.finish_except(&targets, now);
             // A fenced store may hold rows that the other replicas have already purged.
-            if let Some(snapshot) = self.cluster.snapshot()
-                && !self.replica.is_fenced()
+            if let Some(snapshot) = self.node.cluster.snapshot()
+                && !self.node.replica.is_fenced()
             {
                 for host in targets {
                     if self.is_served(&snapshot, host) && running.insert(host) {
@@ -108,18 +97,18 @@ impl HandOff {
 
     /// Hints for a former member go to the current owners of its ring partitions.
     fn is_served(&self, snapshot: &Snapshot, host: HostId) -> bool {
-        self.cluster.alive().contains(&host)
+        self.node.cluster.alive().contains(&host)
             || snapshot.member(host).is_none()
             || self.is_leaving(snapshot)
     }
 
     /// Returns whether this node is leaving and must hand off all its hints first.
     fn is_leaving(&self, snapshot: &Snapshot) -> bool {
-        snapshot.value.leaving.contains_key(&self.cluster.me())
+        snapshot.value.leaving.contains_key(&self.node.cluster.me())
     }
 
     fn targets(&self) -> &HintTargets {
-        self.replica.commits().hints()
+        self.node.replica.commits().hints()
     }
 }
 

@@ -23,12 +23,11 @@ use tokio::time::{Instant, sleep};
 use types::CqlType;
 
 use super::reclaim::schedule::Reclaimer;
-use crate::clock::Clock;
-use crate::cluster::Cluster;
 use crate::pacer::Pacer;
-use crate::replica::{IndexError, Replica, Sweep};
+use crate::replica::{IndexError, Sweep};
 use crate::store::index::entry::{self, Entry};
 use crate::store::index::{LocalIndex, VectorCache};
+use crate::upkeep::JobContext;
 
 /// The pause of a loop that has found no work.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -47,14 +46,10 @@ const LOAD_RETRY: Duration = Duration::from_hours(6);
 
 /// Maintains the indexes of one node.
 pub struct IndexWorker {
-    /// The source of the schema.
-    pub cluster: Arc<Cluster>,
-    /// The local replica.
-    pub replica: Arc<Replica>,
+    /// The shared parts of this node.
+    pub node: JobContext,
     /// Drops expired values.
     pub reclaimer: Arc<Reclaimer>,
-    /// The clock.
-    pub clock: Arc<dyn Clock>,
     /// The memory limit of all vector caches together.
     pub vector_bytes_max: usize,
     /// Plans the filter of a materialized view.
@@ -83,7 +78,7 @@ impl IndexWorker {
     }
 
     async fn keep_building(&self) {
-        let (mut followed, mut epochs) = (None, self.cluster.watch_epoch());
+        let (mut followed, mut epochs) = (None, self.node.cluster.watch_epoch());
         loop {
             let worked = self.build(&mut followed).await;
             // Queries wait for a view after CREATE and TRUNCATE, so its build starts at once.
@@ -98,23 +93,24 @@ impl IndexWorker {
     }
 
     fn has_views(&self) -> bool {
-        self.cluster
+        self.node
+            .cluster
             .snapshot()
             .is_some_and(|it| it.keyspaces.values().any(|it| !it.views.is_empty()))
     }
 
     /// Builds a piece of each index. Returns whether there was any work.
     async fn build(&self, followed: &mut Option<(u64, ring::StoreId)>) -> Result<bool, IndexError> {
-        let Some(snapshot) = self.cluster.snapshot() else { return Ok(false) };
-        let state = Some((snapshot.epoch(), self.replica.store_identity().store));
+        let Some(snapshot) = self.node.cluster.snapshot() else { return Ok(false) };
+        let state = Some((snapshot.epoch(), self.node.replica.store_identity().store));
         if *followed != state {
-            self.replica.indexes().follow(&snapshot).await?;
+            self.node.replica.indexes().follow(&snapshot).await?;
             self.set_filters(&snapshot);
             *followed = state;
         }
         let mut has_worked = false;
-        for index in self.replica.indexes().all() {
-            if self.replica.indexes().build_piece(&index).await? {
+        for index in self.node.replica.indexes().all() {
+            if self.node.replica.indexes().build_piece(&index).await? {
                 has_worked = true;
                 if index.unbuilt().is_none() {
                     tracing::info!(index = index.definition.index.name(), "the index is built");
@@ -125,7 +121,7 @@ impl IndexWorker {
     }
 
     fn set_filters(&self, snapshot: &Snapshot) {
-        for index in self.replica.indexes().all().iter().filter(|index| index.is_view()) {
+        for index in self.node.replica.indexes().all().iter().filter(|index| index.is_view()) {
             let base = snapshot.table_by_id(index.definition.table.id);
             let view = base.and_then(|base| Some(base.view(index.id())?.table(base)));
             if let Some(filter) = view.and_then(|view| (self.view_filter)(&view)) {
@@ -138,10 +134,10 @@ impl IndexWorker {
     async fn keep_cleaning(&self, found_expired: &Notify) {
         let (pacer, mut sweeps) = (Pacer::one_in(CLEANUP_DIVISOR), BTreeMap::new());
         loop {
-            let (begun, was_urgent) = (self.clock.now(), self.is_sweep_urgent());
+            let (begun, was_urgent) = (self.node.clock.now(), self.is_sweep_urgent());
             let (mut earlier, mut cleaned) = (std::mem::take(&mut sweeps), Ok(()));
             for index in self.indexes_with_entries() {
-                index.expired_us.store(self.clock.wall_us(), Ordering::Relaxed);
+                index.expired_us.store(self.node.clock.wall_us(), Ordering::Relaxed);
                 if index.expired.count() > 0 {
                     found_expired.notify_one();
                 }
@@ -151,7 +147,7 @@ impl IndexWorker {
             }
             // Urgent work is not made up for, or the next sweep would start behind the writes.
             if !was_urgent {
-                pacer.rest_unless(begun, self.clock.now(), || self.is_sweep_urgent()).await;
+                pacer.rest_unless(begun, self.node.clock.now(), || self.is_sweep_urgent()).await;
             }
             let has_work = self.is_sweep_urgent() || !sweeps.is_empty();
             pause_after("delete stale index entries", cleaned.map(|()| has_work)).await;
@@ -174,20 +170,20 @@ impl IndexWorker {
         for entries in index.expired.take().chunks(EXPIRED_ROWS) {
             let rows = rows_of(index, entries);
             self.reclaimer.drop_expired_early(index.definition.table.id, rows).await;
-            self.replica.indexes().clean_entries(index, entries.to_vec()).await?;
+            self.node.replica.indexes().clean_entries(index, entries.to_vec()).await?;
             yield_now().await;
         }
         Ok(())
     }
 
     fn indexes_with_entries(&self) -> impl Iterator<Item = Arc<LocalIndex>> + use<> {
-        let indexes = self.replica.indexes().all().into_iter();
+        let indexes = self.node.replica.indexes().all().into_iter();
         indexes.filter(|it| it.unbuilt().is_none() && it.definition.index.similarity().is_none())
     }
 
     fn is_sweep_urgent(&self) -> bool {
         self.indexes_with_entries()
-            .any(|it| it.is_clogged() || self.replica.indexes().is_sweep_urgent(&it))
+            .any(|it| it.is_clogged() || self.node.replica.indexes().is_sweep_urgent(&it))
     }
 
     /// Deletes the stale entries that searches have met, and runs a piece of a sweep that is due.
@@ -196,12 +192,12 @@ impl IndexWorker {
         index: &Arc<LocalIndex>,
         sweep: &mut Option<Sweep>,
     ) -> Result<(), IndexError> {
-        self.replica.indexes().clean_entries(index, index.suspects.take()).await?;
+        self.node.replica.indexes().clean_entries(index, index.suspects.take()).await?;
         if sweep.is_none() && index.counts.is_sweep_due() {
             *sweep = Some(Sweep::new(Arc::clone(index), false));
         }
         if let Some(running) = sweep
-            && !self.replica.indexes().sweep_piece(running).await?
+            && !self.node.replica.indexes().sweep_piece(running).await?
         {
             *sweep = None;
         }
@@ -212,14 +208,14 @@ impl IndexWorker {
         let mut loads: BTreeMap<_, VectorLoad> = BTreeMap::new();
         let name = |index: &LocalIndex| (index.table_epoch(), index.id());
         loop {
-            let mut indexes = self.replica.indexes().all();
+            let mut indexes = self.node.replica.indexes().all();
             indexes.retain(|index| index.definition.index.similarity().is_some());
             let unloaded = self.limit_memory(&indexes);
             let (mut earlier, mut worked) = (std::mem::take(&mut loads), Ok(false));
             for index in indexes {
                 let mut load = earlier.remove(&name(&index)).unwrap_or_default();
                 if unloaded == Some(index.id()) {
-                    load.not_before = Some(self.clock.now() + LOAD_RETRY);
+                    load.not_before = Some(self.node.clock.now() + LOAD_RETRY);
                 }
                 let step = self.feed(&index, &mut load).inspect_err(|_| index.vectors.store(None));
                 worked = worked.and_then(|has_worked| Ok(step? || has_worked));
@@ -233,7 +229,7 @@ impl IndexWorker {
     fn feed(&self, index: &LocalIndex, load: &mut VectorLoad) -> Result<bool, IndexError> {
         let Some(cache) = index.vectors.load_full() else { return self.start_load(index, load) };
         if let Some(rest) = &load.rest {
-            load.rest = self.replica.indexes().load_vectors(index, &cache, rest)?;
+            load.rest = self.node.replica.indexes().load_vectors(index, &cache, rest)?;
             if load.rest.is_none() {
                 cache.set_loaded();
                 let (index, bytes) = (index.definition.index.name(), cache.bytes());
@@ -241,7 +237,7 @@ impl IndexWorker {
             }
             return Ok(true);
         }
-        let has_worked = self.replica.indexes().update_vectors(index, &cache)?;
+        let has_worked = self.node.replica.indexes().update_vectors(index, &cache)?;
         if has_worked.is_none() {
             index.vectors.store(None);
         }
@@ -255,7 +251,7 @@ impl IndexWorker {
         else {
             return Ok(false);
         };
-        if load.not_before > Some(self.clock.now()) {
+        if load.not_before > Some(self.node.clock.now()) {
             return Ok(false);
         }
         // From here on the commit loop notes the changed rows, so the load may begin.

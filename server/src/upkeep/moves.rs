@@ -42,14 +42,11 @@ pub use self::faults::PastReports;
 pub use self::hand_over_logs::HandedLogs;
 pub use self::leave::{Clients, to_leave};
 pub use self::waits::{Wait, Waiting, waits};
-use crate::clock::{Clock, Random};
-use crate::cluster::Cluster;
 use crate::counter::Counter;
-use crate::faults::{Faults, plant};
-use crate::peer::Peers;
+use crate::faults::plant;
 use crate::register::Proposals;
-use crate::replica::Replica;
 use crate::serial::Serial;
+use crate::upkeep::JobContext;
 use crate::upkeep::anti_entropy::{CopyOutcome, Streaming};
 
 /// The interval between rounds when there is nothing to do.
@@ -98,20 +95,14 @@ const DEAD_MAX: Duration = Duration::from_secs(3);
 
 /// The task that streams ring partitions to and from this node.
 pub struct Moves {
-    /// Liveness and ring ownership.
-    pub cluster: Arc<Cluster>,
+    /// The shared parts of this node.
+    pub node: JobContext,
     /// Proposes metadata changes.
     pub proposals: Arc<Proposals>,
     /// Transfers the rows.
     pub streaming: Streaming,
     /// Transfers the proposals of conditional statements.
     pub serial: Arc<Serial>,
-    /// The local replica.
-    pub replica: Arc<Replica>,
-    /// The clock for deadlines.
-    pub clock: Arc<dyn Clock>,
-    /// The source of jitter.
-    pub random: Random,
     /// How long the target layout must be stable before copying starts. Nodes that join together
     /// then share one plan.
     pub settle: Duration,
@@ -123,12 +114,8 @@ pub struct Moves {
     pub gone: Arc<DepartureState>,
     /// Held while the rows of unowned ring partitions are deleted.
     pub removing: tokio::sync::Mutex<()>,
-    /// Sends the change logs of a leaving node.
-    pub peers: Peers,
     /// How far they were sent.
     pub handed_logs: tokio::sync::Mutex<HandedLogs>,
-    /// Injected faults.
-    pub faults: Faults,
     /// State of one injected fault.
     pub past_reports: PastReports,
 }
@@ -183,31 +170,31 @@ impl Moves {
 
     /// Returns the newest metadata if it lists this node with its current store id.
     fn snapshot(&self) -> Option<Arc<Snapshot>> {
-        let (me, store) = (self.cluster.me(), self.replica.store_identity().store);
-        let snapshot = self.cluster.snapshot()?;
+        let (me, store) = (self.node.cluster.me(), self.node.replica.store_identity().store);
+        let snapshot = self.node.cluster.snapshot()?;
         snapshot.member(me).is_some_and(|member| member.store == store).then_some(snapshot)
     }
 
     /// Returns the view from which this node's duties are computed, given the live nodes.
     fn inputs<'a>(&self, snapshot: &'a Snapshot, alive: &'a BTreeSet<HostId>) -> MoveInputs<'a> {
-        let store = self.replica.store_identity().store;
+        let store = self.node.replica.store_identity().store;
         MoveInputs {
             snapshot,
             alive,
-            me: self.cluster.me(),
+            me: self.node.cluster.me(),
             store,
             lacking: &NOBODY,
-            faults: self.faults,
+            faults: self.node.faults,
         }
     }
 
     async fn propose(&self, change: MetadataChange) -> bool {
-        let deadline = self.clock.now() + PROPOSE_WAIT;
+        let deadline = self.node.clock.now() + PROPOSE_WAIT;
         let proposed = self.proposals.propose(change, deadline).await;
         if let Err(error) = &proposed {
             tracing::debug!(%error, "could not commit a step of a partition move, will retry");
             // Back off: without a quorum, retries are useless and compete with other proposals.
-            sleep(REFUSED_PAUSE + self.random.up_to(REFUSED_PAUSE)).await;
+            sleep(REFUSED_PAUSE + self.node.random.up_to(REFUSED_PAUSE)).await;
         }
         proposed.is_ok()
     }
@@ -215,7 +202,7 @@ impl Moves {
     /// Drives the joint phase. It has its own loop because requests need more replicas while it
     /// lasts.
     async fn keep_completing(&self) {
-        let mut epochs = self.cluster.watch_epoch();
+        let mut epochs = self.node.cluster.watch_epoch();
         let mut lacking = BTreeSet::new();
         loop {
             epochs.mark_unchanged();
@@ -236,7 +223,7 @@ impl Moves {
     /// Pulls the writes that the old replica sets acknowledged, for each joint ring partition, and
     /// reports completion. Returns `false` if the caller should retry soon.
     async fn complete(&self, snapshot: &Arc<Snapshot>, lacking: &mut BTreeSet<HostId>) -> bool {
-        let alive = self.cluster.alive();
+        let alive = self.node.cluster.alive();
         let inputs = MoveInputs { lacking, ..self.inputs(snapshot, &alive) };
         let wanted = inputs.to_complete();
         if wanted.is_empty() {
@@ -248,7 +235,7 @@ impl Moves {
         }
         let (mut asked, mut open) = (Sources::default(), BTreeMap::new());
         for (partition, since) in wanted {
-            if let Some(sources) = inputs.sources(partition, !self.replica.is_fenced()) {
+            if let Some(sources) = inputs.sources(partition, !self.node.replica.is_fenced()) {
                 open.insert(partition.number(), since);
                 asked.add(partition.number(), self.inject_into_sources(inputs, partition, sources));
             }
@@ -270,7 +257,7 @@ impl Moves {
         let copied = open.keys().filter_map(|number| snapshot.ring.partitions().numbered(*number));
         let copied: Vec<_> = copied.collect();
         let mut introduced = copied.as_slice();
-        plant!(self.faults, any_of(faults::SKIPPING_SOURCES), introduced = &[]);
+        plant!(self.node.faults, any_of(faults::SKIPPING_SOURCES), introduced = &[]);
         self.streaming.introduce(snapshot, introduced).await;
         let unsettled = self.serial.settle_moves(snapshot, &copied).await;
         open.retain(|number, _| !unsettled.contains(number));
@@ -280,7 +267,7 @@ impl Moves {
         if open.is_empty() {
             return false;
         }
-        plant!(self.faults, KeepReports, self.past_reports.lock().extend(open.keys()));
+        plant!(self.node.faults, KeepReports, self.past_reports.lock().extend(open.keys()));
         // The repair history applies only to the ring partitions that this node held before.
         if let Err(error) = self.streaming.forget_exchanges().await {
             tracing::warn!(%error, "could not forget the times of earlier repairs, will retry");
@@ -294,14 +281,14 @@ impl Moves {
     /// deleted after it was compared. Returns `false` if the store has failed.
     async fn wait_for_deletions(&self) -> bool {
         drop(self.removing.lock().await);
-        self.replica.wait_for_commits().await.is_ok()
+        self.node.replica.wait_for_commits().await.is_ok()
     }
 
     /// Withdraws the moves that have a participant down.
     async fn withdraw(&self, snapshot: &Snapshot) {
-        let now = self.clock.now();
-        let alive = self.cluster.alive();
-        let is_dead = |host: HostId| self.cluster.down_for(host, now) >= DEAD_MAX;
+        let now = self.node.clock.now();
+        let alive = self.node.cluster.alive();
+        let is_dead = |host: HostId| self.node.cluster.down_for(host, now) >= DEAD_MAX;
         let partitions = self.inputs(snapshot, &alive).to_withdraw(is_dead);
         if !partitions.is_empty() {
             tracing::info!(
@@ -314,21 +301,21 @@ impl Moves {
 
     /// Replaces an acceptor that is leaving with a member that stays.
     async fn replace_leaving_acceptor(&self, snapshot: &Snapshot) {
-        if let Some((old, new)) = self.inputs(snapshot, &self.cluster.alive()).seats() {
+        if let Some((old, new)) = self.inputs(snapshot, &self.node.cluster.alive()).seats() {
             tracing::info!(%old, %new, "moving a leaving node's metadata vote to another node");
             self.propose(MetadataChange::ReplaceAcceptor { old, new }).await;
         }
     }
 
     async fn keep_copying(&self) {
-        let mut epochs = self.cluster.watch_epoch();
+        let mut epochs = self.node.cluster.watch_epoch();
         let mut goal: Option<(Layout, Instant)> = None;
         let mut is_settling = false;
         loop {
             epochs.mark_unchanged();
             let is_done = match self.snapshot() {
                 Some(snapshot) => {
-                    let now = self.clock.now();
+                    let now = self.node.clock.now();
                     let newest = snapshot.value.layouts.last();
                     if goal.as_ref().map(|(known, _)| known) != newest {
                         goal = newest.map(|layout| (layout.clone(), now));
@@ -337,7 +324,7 @@ impl Moves {
                         now.saturating_duration_since(*since) < self.settle
                     });
                     let was_new = std::mem::replace(&mut is_settling, is_new);
-                    let work = self.inputs(&snapshot, &self.cluster.alive()).to_copy();
+                    let work = self.inputs(&snapshot, &self.node.cluster.alive()).to_copy();
                     self.progress.waiting.store(work.len() as u64, Ordering::Relaxed);
                     if work.is_empty() || (was_new && !is_new) {
                         self.progress.copy_obstacle.store(None);
@@ -361,13 +348,13 @@ impl Moves {
             return false;
         }
         let mut ready = Vec::new();
-        let mut logged_at = self.clock.now();
+        let mut logged_at = self.node.clock.now();
         for partitions in work.chunks(TOGETHER) {
             let mut took_before = Duration::MAX;
             for pass in 1..=PASSES_MAX {
-                let begun = self.clock.now();
+                let begun = self.node.clock.now();
                 let copied = self.copy_once(snapshot, partitions).await;
-                let took = self.clock.now().saturating_duration_since(begun);
+                let took = self.node.clock.now().saturating_duration_since(begun);
                 // If clients write as fast as the rows are copied, passes do not get shorter.
                 let has_gained = took + took / 2 < std::mem::replace(&mut took_before, took);
                 if took <= LAST_PASS_MAX || !has_gained || pass == PASSES_MAX {
@@ -375,9 +362,9 @@ impl Moves {
                     break;
                 }
             }
-            if self.clock.now().saturating_duration_since(logged_at) >= PROGRESS_INTERVAL {
+            if self.node.clock.now().saturating_duration_since(logged_at) >= PROGRESS_INTERVAL {
                 self.tell_ready(std::mem::take(&mut ready)).await;
-                logged_at = self.clock.now();
+                logged_at = self.node.clock.now();
             }
             if self
                 .snapshot()
@@ -391,14 +378,14 @@ impl Moves {
 
     /// Runs one pre-copy pass and returns the ring partitions that were copied completely.
     async fn copy_once(&self, snapshot: &Snapshot, partitions: &[PartitionId]) -> Vec<u16> {
-        let alive = self.cluster.alive();
+        let alive = self.node.cluster.alive();
         let inputs = self.inputs(snapshot, &alive);
         let mut asked = Sources::default();
         let mut copied: Vec<u16> = Vec::new();
         for partition in partitions {
             if let Some(mut source) = inputs.copy_sources(*partition) {
                 copied.push(partition.number());
-                plant!(self.faults, MoveAtOnce, source.clear());
+                plant!(self.node.faults, MoveAtOnce, source.clear());
                 asked.add(partition.number(), source);
             }
         }
@@ -435,20 +422,20 @@ impl Moves {
         if partitions.is_empty() {
             return false;
         }
-        let store = self.replica.store_identity().store;
+        let store = self.node.replica.store_identity().store;
         self.propose(MetadataChange::Ready { store, partitions }).await
     }
 
     async fn keep_cleaning(&self) {
-        let mut epochs = self.cluster.watch_epoch();
+        let mut epochs = self.node.cluster.watch_epoch();
         // The partition states at the last full cleanup, its time, and the delay until the next.
         let mut clean: Option<(Vec<PartitionState>, Instant, Duration)> = None;
         // This node's leaving state when it was last seen as a member. `None` until it is one.
         let mut stood: Option<Option<Leaving>> = None;
         loop {
             epochs.mark_unchanged();
-            let me = self.cluster.me();
-            if let Some(now) = self.cluster.snapshot() {
+            let me = self.node.cluster.me();
+            if let Some(now) = self.node.cluster.snapshot() {
                 let has_announced = self.gone.has_announced.load(Ordering::Relaxed);
                 let is_gone = now.member(me).is_none();
                 let goes_ahead = has_announced && now.value.is_lost(me);
@@ -483,14 +470,15 @@ impl Moves {
             // The disk of a replaced node stays whole, in case its rows are needed.
             let snapshot = self.snapshot().filter(|it| !it.value.is_being_replaced(me));
             if let Some(snapshot) = snapshot
-                && !self.replica.is_fenced()
+                && !self.node.replica.is_fenced()
             {
                 let is_leaving = snapshot.value.leaving.contains_key(&me);
                 if !is_leaving {
                     // The decommission was cancelled, if there was one.
                     self.gone.has_announced.store(false, Ordering::Relaxed);
                 }
-                let (partition_states, now) = (&snapshot.value.partition_states, self.clock.now());
+                let (partition_states, now) =
+                    (&snapshot.value.partition_states, self.node.clock.now());
                 let known = clean.take().filter(|(known, _, _)| known == partition_states);
                 let is_due = |(_, at, pause): &(_, Instant, Duration)| {
                     now.saturating_duration_since(*at) >= *pause
@@ -501,7 +489,8 @@ impl Moves {
                     let pause = clean.map_or(CLEAN_EVERY, |(_, _, pause)| pause * 2);
                     let is_clean = self.clean_up(&snapshot).await;
                     let pause = pause.min(CLEAN_EVERY_MAX);
-                    clean = is_clean.then(|| (partition_states.clone(), self.clock.now(), pause));
+                    clean =
+                        is_clean.then(|| (partition_states.clone(), self.node.clock.now(), pause));
                     if is_clean && is_leaving {
                         self.leave(&snapshot).await;
                     }

@@ -21,12 +21,11 @@ use tokio::time::sleep;
 use super::anti_entropy::AntiEntropy;
 use super::reclaim::schedule::Reclaimer;
 use super::scrub::Scrub;
-use crate::clock::Clock;
-use crate::cluster::Cluster;
 use crate::pacer::Pacer;
-use crate::replica::{Replica, occupied_partitions};
+use crate::replica::occupied_partitions;
 use crate::store::engine::Family;
 use crate::store::records::saved::{PassProgress, PassStage, pass_progress};
+use crate::upkeep::JobContext;
 
 /// The pass works for one part in this many of the time.
 const PASSING_DIVISOR: u32 = 20;
@@ -39,18 +38,14 @@ const BUSY_PAUSE: Duration = Duration::from_millis(250);
 
 /// The task that runs the pass.
 pub struct Pass {
-    /// The tables and the ring.
-    pub cluster: Arc<Cluster>,
-    /// The local replica.
-    pub replica: Arc<Replica>,
+    /// The shared parts of this node.
+    pub node: JobContext,
     /// Compares the rows.
     pub anti_entropy: Arc<AntiEntropy>,
     /// Reads the rows, and removes their garbage.
     pub reclaimer: Arc<Reclaimer>,
     /// Reads the files.
     pub scrub: Arc<Scrub>,
-    /// The clock.
-    pub clock: Arc<dyn Clock>,
     /// The time between the starts of two passes.
     pub interval: Duration,
 }
@@ -58,8 +53,8 @@ pub struct Pass {
 impl Pass {
     /// Runs until the task is dropped.
     pub async fn run(self) {
-        let stored = pass_progress(self.replica.engine().as_ref());
-        let first = PassProgress { started_us: self.clock.wall_us(), stage: PassStage::Done };
+        let stored = pass_progress(self.node.replica.engine().as_ref());
+        let first = PassProgress { started_us: self.node.clock.wall_us(), stage: PassStage::Done };
         let progress = watch::Sender::new(stored.unwrap_or(first));
         tokio::join!(self.keep_passing(&progress), self.keep_saving(progress.subscribe()));
     }
@@ -70,7 +65,7 @@ impl Pass {
             sleep(SAVE_PAUSE.min(self.interval)).await;
             let now = progress.borrow_and_update().clone();
             // A position that is not stored only repeats some work after a restart.
-            _ = self.replica.commits().commit(now).await;
+            _ = self.node.replica.commits().commit(now).await;
         }
     }
 
@@ -78,8 +73,8 @@ impl Pass {
         let pacer = Pacer::one_in(PASSING_DIVISOR);
         loop {
             let PassProgress { started_us, stage } = progress.borrow().clone();
-            let snapshot = self.cluster.snapshot().filter(|_| !self.replica.is_fenced());
-            let waited = Duration::from_micros(self.clock.wall_us().abs_diff(started_us));
+            let snapshot = self.node.cluster.snapshot().filter(|_| !self.node.replica.is_fenced());
+            let waited = Duration::from_micros(self.node.clock.wall_us().abs_diff(started_us));
             match (stage, snapshot) {
                 (PassStage::Rows(table, partition), Some(snapshot)) => {
                     let next = self.visit_next(&snapshot, (table, partition), &pacer).await;
@@ -87,17 +82,18 @@ impl Pass {
                 }
                 (PassStage::Files(from), _) => {
                     self.scrub_files(from, progress).await;
-                    self.replica
+                    self.node
+                        .replica
                         .indexes()
                         .all()
                         .iter()
                         .for_each(|index| index.request_full_sweep());
                     progress.send_modify(|progress| progress.stage = PassStage::Done);
-                    let took_s = self.clock.wall_us().abs_diff(started_us) / 1_000_000;
+                    let took_s = self.node.clock.wall_us().abs_diff(started_us) / 1_000_000;
                     tracing::debug!(took_s, "the daily pass has read all data");
                 }
                 (PassStage::Done, _) if waited >= self.interval => {
-                    let started_us = self.clock.wall_us();
+                    let started_us = self.node.clock.wall_us();
                     progress
                         .send_replace(PassProgress { started_us, stage: PassStage::Rows(0, 0) });
                 }
@@ -133,16 +129,16 @@ impl Pass {
 
     /// Deletes the confirmations in the ring partitions that have another first replica now.
     async fn forget_foreign_confirmations(&self, snapshot: &Snapshot, table: &Table) {
-        let (ring, me) = (snapshot.ring.partitions(), self.cluster.me());
+        let (ring, me) = (snapshot.ring.partitions(), self.node.cluster.me());
         let table_epoch = table.table_epoch();
         let placement = &snapshot.keyspaces[&table.keyspace].placement;
         let foreign: Vec<_> =
             ring.iter().filter(|it| placement.old(*it).first() != Some(&me)).collect();
-        let engine = self.replica.engine().as_ref();
+        let engine = self.node.replica.engine().as_ref();
         for partition in occupied_partitions(engine, Family::Derived, table_epoch, ring, &foreign) {
             let range = table_epoch.range_of_tokens(&ring.tokens_of(partition));
             // The next pass tries again.
-            _ = self.replica.forget_confirmations(range).await;
+            _ = self.node.replica.forget_confirmations(range).await;
         }
         tokio::task::yield_now().await;
     }

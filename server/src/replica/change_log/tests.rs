@@ -10,21 +10,20 @@ use tokio::time::sleep;
 
 use super::*;
 use crate::clock::{Clock, ManualClock, SystemClock};
-use crate::cluster::Cluster;
 use crate::config::CdcConfig;
 use crate::fixture::{
-    cell_row, cluster_of, create_table_with, inserted_row, open_store, running_replica,
+    cell_row, cluster_of, create_table_with, inserted_row, job_context, open_store, running_replica,
 };
 use crate::store::change_log::{LocalLogId, LogHead};
 use crate::store::engine::Family;
 use crate::store::simulated::{MemoryDisk, Room};
+use crate::upkeep::JobContext;
 use crate::upkeep::reclaim::change_logs::LogRetention;
 
 /// A store with one logged table. Its node is not a replica of that table.
 struct Lab {
     replica: Arc<Replica>,
-    cluster: Arc<Cluster>,
-    clock: Arc<dyn Clock>,
+    node: JobContext,
     log: LogId,
 }
 
@@ -44,7 +43,7 @@ impl Lab {
         let cluster = cluster_of(commits.store_identity().host, value);
         commits.logs().follow(Arc::clone(&cluster), Arc::clone(&clock));
         commits.confirm().await.unwrap();
-        Self { replica, cluster, clock, log }
+        Self { node: job_context(&cluster, Arc::clone(&replica), clock), replica, log }
     }
 
     async fn write(&self, tokens: impl IntoIterator<Item = i64>, cause: Cause) {
@@ -78,12 +77,8 @@ impl Lab {
 
     /// Runs the retention job until `test` has ended.
     async fn retain(&self, retention: Duration, test: impl Future<Output = ()>) {
-        let job = LogRetention {
-            cluster: Arc::clone(&self.cluster),
-            replica: Arc::clone(&self.replica),
-            clock: Arc::clone(&self.clock),
-            limits: CdcConfig { retention, ..CdcConfig::default() },
-        };
+        let limits = CdcConfig { retention, ..CdcConfig::default() };
+        let job = LogRetention { node: self.node.clone(), limits };
         futures::future::select(Box::pin(job.run()), Box::pin(test)).await;
     }
 
@@ -191,7 +186,7 @@ async fn an_entry_stays_until_it_is_old_by_the_clock_of_another_member() {
     let lab = Lab::open(&MemoryDisk::new()).await;
     lab.write([1], Cause::Write).await;
     for (bound_us, is_kept) in [(1, true), (i64::MAX, false)] {
-        lab.cluster.note_clock_bound(member(2).store, bound_us);
+        lab.node.cluster.note_clock_bound(member(2).store, bound_us);
         lab.retain(Duration::ZERO, sleep(Duration::from_secs(3))).await;
         assert_eq!(lab.head().1.bytes() > 0, is_kept);
     }
@@ -204,7 +199,7 @@ async fn entries_expire_at_their_age_even_after_the_clock_was_a_year_ahead() {
         let clock = Arc::new(ManualClock::following_tokio());
         clock.set_wall_us(YEAR_US);
         let lab = Lab::with_clock(&MemoryDisk::new(), clock.clone()).await;
-        lab.cluster.note_clock_bound(member(2).store, i64::MAX);
+        lab.node.cluster.note_clock_bound(member(2).store, i64::MAX);
         let test = async {
             sleep(Duration::from_secs(200)).await;
             lab.write([1], Cause::Write).await;

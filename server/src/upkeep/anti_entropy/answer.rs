@@ -54,7 +54,7 @@ impl AntiEntropy {
         }
         let snapshot = self.follow().ok_or(Refusal::NotReady)?;
         if snapshot.member(from).is_none_or(|member| member.store != header.from)
-            || self.replica.store_identity().store != header.to
+            || self.node.replica.store_identity().store != header.to
         {
             return Err(Refusal::NotReady);
         }
@@ -69,7 +69,7 @@ impl AntiEntropy {
         let mut responder =
             Responder { service: self, snapshot: &snapshot, from, header, is_lacking };
         let reply = responder.reply(request).await?;
-        let reply = postcard::to_stdvec(&(position, reply, self.replica.place_report()))
+        let reply = postcard::to_stdvec(&(position, reply, self.node.replica.place_report()))
             .expect("memory accepts any value");
         Ok((responder.is_lacking || self.fence.is_up(), reply))
     }
@@ -77,12 +77,12 @@ impl AntiEntropy {
     /// Refuses a request that is too old for its `rows`, or that arrives before this node knows
     /// whether its store was rolled back.
     fn check_request(&self, created_us: i64, rows: &[u8]) -> Result<(), Refusal> {
-        let wait = self.cluster.wait_of_keys(RowList::keys(rows));
-        let now_us = self.clock.wall_us();
+        let wait = self.node.cluster.wait_of_keys(RowList::keys(rows));
+        let now_us = self.node.clock.wall_us();
         if wait.is_stale(created_us, now_us, self.options.age_max) {
             return Err(Refusal::Stale { age_us: now_us.saturating_sub(created_us) });
         }
-        let is_in_doubt = self.fence.is_unasked() || self.replica.may_predate_purge();
+        let is_in_doubt = self.fence.is_unasked() || self.node.replica.may_predate_purge();
         if is_in_doubt { Err(Refusal::NotReady) } else { Ok(()) }
     }
 }
@@ -111,7 +111,7 @@ impl Responder<'_> {
             Request::Scan(span) => return self.scan(&span).await,
             Request::Verify { to, spans, via } => {
                 spans.iter().try_for_each(|span| self.check_held(span))?;
-                let unreadable = service.replica.unreadable_rows();
+                let unreadable = service.node.replica.unreadable_rows();
                 self.is_lacking |= unreadable.iter().any(|it| spans.iter().any(|s| s.contains(it)));
                 let untrusted = service.verify_with(to, spans, via).await.map_err(|failure| {
                     tracing::debug!(%failure, "could not verify recent writes for a peer");
@@ -127,7 +127,7 @@ impl Responder<'_> {
                 service.note_received(self.snapshot, self.from, at_us, epoch);
             }
             Request::Scrub(age_max_ms) => {
-                let now = service.clock.now();
+                let now = service.node.clock.now();
                 let age_max = std::time::Duration::from_millis(age_max_ms);
                 service.scrub.ask(now.checked_sub(age_max).unwrap_or(now));
             }
@@ -139,7 +139,7 @@ impl Responder<'_> {
     async fn digests(&mut self, spans: &[Span]) -> Result<Reply, Refusal> {
         let mut left = self.reading_max();
         let mut digests = Vec::new();
-        let engine = self.service.replica.engine().as_ref();
+        let engine = self.service.node.replica.engine().as_ref();
         let mut gap = Gap::default();
         let no_rows = Some((Digest::of_row(&[], &[]), 0));
         for (index, span) in spans.iter().enumerate() {
@@ -167,7 +167,7 @@ impl Responder<'_> {
         let tree = PieceTree::new(piece.digests(), rows);
         let digests = tree.children(&tree.top()).expect("the root has children");
         let root = tree.root();
-        self.service.trees.keep(tree, self.service.clock.now());
+        self.service.trees.keep(tree, self.service.node.clock.now());
         Ok(Reply::Children { root, digests })
     }
 
@@ -219,8 +219,10 @@ impl Responder<'_> {
                 rest = Some(key);
                 break;
             }
-            match self.service.replica.readable_row(&key).map_err(unreadable)? {
-                Some(row) if list.len() + row.len() > self.service.peers.pool.row_bytes_max() => {
+            match self.service.node.replica.readable_row(&key).map_err(unreadable)? {
+                Some(row)
+                    if list.len() + row.len() > self.service.node.peers.pool.row_bytes_max() =>
+                {
                     self.push_long((key, row)).await?;
                 }
                 Some(row) => {
@@ -239,7 +241,7 @@ impl Responder<'_> {
         let size = PieceSize { bytes: self.service.page_bytes(), ..self.reading_max() };
         let piece = self.read(span, size)?;
         let mut count = piece.len();
-        if piece.bytes() > self.service.peers.pool.row_bytes_max() {
+        if piece.bytes() > self.service.node.peers.pool.row_bytes_max() {
             count -= 1;
             self.push_long(piece.row(count)).await?;
         }
@@ -260,29 +262,31 @@ impl Responder<'_> {
     async fn merge(&self, list: Bytes) -> Result<(), Refusal> {
         let rows = RowList::read(list).ok_or(Refusal::Damaged)?;
         rows.iter().try_for_each(|(key, _)| self.check_held(&span_of_key(key)))?;
-        self.service.replica.repair_readable_rows(rows).await.map_err(|failure| match failure {
-            WriteFailure::NoSpace => Refusal::NoSpace,
-            WriteFailure::Overloaded => Refusal::Overloaded,
-            WriteFailure::Epoch(_) => Refusal::NotReady,
-            _ => Refusal::StoreFailed,
-        })
+        self.service.node.replica.repair_readable_rows(rows).await.map_err(
+            |failure| match failure {
+                WriteFailure::NoSpace => Refusal::NoSpace,
+                WriteFailure::Overloaded => Refusal::Overloaded,
+                WriteFailure::Epoch(_) => Refusal::NotReady,
+                _ => Refusal::StoreFailed,
+            },
+        )
     }
 
     fn read(&mut self, span: &Span, size: PieceSize) -> Result<Piece, Refusal> {
         self.check_held(span)?;
-        let piece = self.service.replica.read_piece(span, size).map_err(unreadable)?;
+        let piece = self.service.node.replica.read_piece(span, size).map_err(unreadable)?;
         self.is_lacking |= piece.has_unreadable;
         Ok(piece)
     }
 
     fn reading_max(&self) -> PieceSize {
-        let PieceSize { rows, bytes } = self.service.replica.piece_size();
+        let PieceSize { rows, bytes } = self.service.node.replica.piece_size();
         PieceSize { rows: 2 * rows, bytes: 2 * bytes }
     }
 
     /// Fails unless this node is a replica of all of `span`. A future replica may be given rows.
     fn check_held(&self, span: &Span) -> Result<(), Refusal> {
-        let me = self.service.cluster.me();
+        let me = self.service.node.cluster.me();
         let only_gives = self.header.only_gives;
         let is_held = |placement: &Placement, partition: PartitionId| {
             placement.replicas(partition).contains(&me)

@@ -63,7 +63,7 @@ impl Session<'_> {
             let mut empty = Vec::new();
             for (span, digest) in asked.iter().zip(&digests) {
                 let mut is_empty = matches!(digest, Some((_, 0)));
-                plant!(self.service.options.faults, SkipSparseSpan, {
+                plant!(self.service.node.faults, SkipSparseSpan, {
                     is_empty |= matches!(digest, Some((_, 1)));
                 });
                 if is_empty { &mut empty } else { &mut occupied }.push(span.clone());
@@ -88,7 +88,7 @@ impl Session<'_> {
         spans: &[Span],
         since: Position,
     ) -> Result<Vec<Span>, EngineError> {
-        let engine = self.service.replica.engine().as_ref();
+        let engine = self.service.node.replica.engine().as_ref();
         let mut occupied = Vec::new();
         for spans in spans.chunk_by(is_same_table) {
             let mut gap = Gap::default();

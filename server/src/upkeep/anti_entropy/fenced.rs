@@ -113,15 +113,15 @@ impl<'a> Recovery<'a> {
     /// Pulls from the available replicas and lowers the fence if recovery is complete. Returns
     /// whether the fence is down.
     pub(super) async fn attempt(&mut self) -> bool {
-        let store_identity = self.service.replica.store_identity();
-        let Some(snapshot) = self.service.cluster.snapshot() else { return false };
-        let me = self.service.cluster.me();
+        let store_identity = self.service.node.replica.store_identity();
+        let Some(snapshot) = self.service.node.cluster.snapshot() else { return false };
+        let me = self.service.node.cluster.me();
         // The metadata in a rolled-back directory may be older than its tables.
         let is_registered =
             snapshot.member(me).is_some_and(|member| member.store == store_identity.store);
         if !is_registered
             || !self.has_heard_of_all(&snapshot)
-            || self.service.replica.may_predate_purge()
+            || self.service.node.replica.may_predate_purge()
         {
             return false;
         }
@@ -136,7 +136,7 @@ impl<'a> Recovery<'a> {
             return false;
         }
         let ranges =
-            self.suspect_ranges.take().or_else(|| self.service.replica.suspect_ranges().ok());
+            self.suspect_ranges.take().or_else(|| self.service.node.replica.suspect_ranges().ok());
         let Some(mut ranges) = ranges else { return false };
         let checked = self.check_suspect_ranges(&snapshot, &mut ranges).await;
         self.suspect_ranges = Some(ranges);
@@ -163,7 +163,7 @@ impl<'a> Recovery<'a> {
             tracing::info!(store = %store_identity.store, "recovered all rows from the other replicas");
             if let Origin::Generated { reason: RenewalReason::Salvaged, .. } = store_identity.origin
             {
-                self.service.replica.engine().maintenance().release_damaged();
+                self.service.node.replica.engine().maintenance().release_damaged();
             }
         }
         is_lowered
@@ -177,7 +177,7 @@ impl<'a> Recovery<'a> {
     }
 
     async fn lower_fence(&self, store: StoreId) -> bool {
-        if self.service.replica.may_predate_purge() {
+        if self.service.node.replica.may_predate_purge() {
             return false;
         }
         if let Err(error) = self.service.fence.lower(store).await {
@@ -189,7 +189,7 @@ impl<'a> Recovery<'a> {
     /// Returns whether all members are live, or this node has waited long enough to consider the
     /// rest down. A member that is about to be discovered may have the only copy of a row.
     fn has_heard_of_all(&self, snapshot: &Snapshot) -> bool {
-        let alive = self.service.cluster.alive();
+        let alive = self.service.node.cluster.alive();
         self.service.uptime() >= LISTEN_MAX
             || snapshot.value.members.iter().all(|member| alive.contains(&member.host))
     }
@@ -198,10 +198,10 @@ impl<'a> Recovery<'a> {
     /// Corruption may have destroyed the hint but not the row. Such a row would never be handed off
     /// and would not block a purge.
     async fn restore_lost_hints(&self, snapshot: &Snapshot) -> Result<(), String> {
-        for (range, owners) in held_for_others(snapshot, self.service.cluster.me()) {
+        for (range, owners) in held_for_others(snapshot, self.service.node.cluster.me()) {
             let mut rest = Some(range);
             while let Some(range) = rest {
-                let found = self.service.replica.without_hints(&range, owners);
+                let found = self.service.node.replica.without_hints(&range, owners);
                 let (rows, behind) = found.map_err(|error| error.to_string())?;
                 if !rows.is_empty() {
                     tracing::warn!(
@@ -209,7 +209,7 @@ impl<'a> Recovery<'a> {
                         "restoring lost hints of rows held for other nodes"
                     );
                     // One hint is enough, because a stand-in sends the row to all owners.
-                    let kept = self.service.replica.keep_hints(rows, &owners[..1]).await;
+                    let kept = self.service.node.replica.keep_hints(rows, &owners[..1]).await;
                     kept.map_err(|error| error.to_string())?;
                 }
                 rest = behind;
@@ -222,7 +222,7 @@ impl<'a> Recovery<'a> {
     /// Pulls the ring partitions of `shares`. Returns whether enough replicas of each were pulled
     /// from.
     pub(super) async fn fetch_all(&mut self, shares: &[SharedRanges]) -> bool {
-        let alive = self.service.cluster.alive();
+        let alive = self.service.node.cluster.alive();
         let mut are_fenced = BTreeMap::new();
         for share in shares.iter().filter(|share| alive.contains(&share.peer)) {
             if let Entry::Vacant(place) = are_fenced.entry(share.peer) {
@@ -231,7 +231,8 @@ impl<'a> Recovery<'a> {
             }
         }
         let mut partitions: BTreeMap<(TableEpoch, u16), PeerReplicas> = BTreeMap::new();
-        let (Some(snapshot), me) = (self.service.cluster.snapshot(), self.service.cluster.me())
+        let (Some(snapshot), me) =
+            (self.service.node.cluster.snapshot(), self.service.node.cluster.me())
         else {
             return false;
         };
@@ -253,7 +254,7 @@ impl<'a> Recovery<'a> {
                 }
             }
         }
-        let faults = self.service.options.faults;
+        let faults = self.service.node.faults;
         let blocked = partitions.values().filter(|others| !others.are_enough(faults, |_| true));
         let replicas = blocked.flat_map(|others| others.lists.iter().flatten().copied());
         let down: BTreeSet<_> = replicas.filter(|host| !alive.contains(host)).collect();

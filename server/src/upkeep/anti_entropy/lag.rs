@@ -86,7 +86,7 @@ impl Lag {
 impl AntiEntropy {
     /// Returns how far anti-entropy is behind.
     pub fn lag(&self) -> RepairLag {
-        let now = self.clock.now();
+        let now = self.node.clock.now();
         let mut all = RepairLag::default();
         for lag in self.lags.0.lock().peers.values() {
             all.behind = all.behind.max(now.saturating_duration_since(lag.since));
@@ -98,8 +98,8 @@ impl AntiEntropy {
 
     /// Describes each live peer with which anti-entropy is behind, for an operator.
     pub fn problems(&self, snapshot: &Snapshot) -> Vec<String> {
-        let now = self.clock.now();
-        let alive = self.cluster.alive();
+        let now = self.node.clock.now();
+        let alive = self.node.cluster.alive();
         let state = self.lags.0.lock();
         let behind = state
             .peers
@@ -134,7 +134,7 @@ impl AntiEntropy {
         failure: Option<String>,
     ) {
         let before = self.lags.0.lock().peers.get(&peer).map(|lag| (lag.since, lag.logged_at));
-        let now = self.clock.now();
+        let now = self.node.clock.now();
         let name = snapshot.node_name(peer);
         let Some((begun, spans)) = behind else {
             if before.is_some_and(|(_, logged_at)| logged_at.is_some()) {
@@ -163,12 +163,14 @@ impl AntiEntropy {
     pub(super) fn bytes_of<'a>(&self, spans: impl IntoIterator<Item = &'a Span>) -> u64 {
         let ranges =
             spans.into_iter().map(|it| KeyRange::between(it.start.clone(), it.end.clone()));
-        ranges.map(|range| self.replica.engine().maintenance().bytes_of(Family::Rows, &range)).sum()
+        ranges
+            .map(|range| self.node.replica.engine().maintenance().bytes_of(Family::Rows, &range))
+            .sum()
     }
 
     /// Counts a round once every live peer has had one. `None` stands for a node without peers.
     pub(super) fn count_round(&self, peer: Option<HostId>) {
-        let alive = self.cluster.alive();
+        let alive = self.node.cluster.alive();
         let mut awaited = alive.iter().filter(|it| self.has_rounds_with(**it));
         let counted = &mut self.lags.0.lock().counted;
         counted.extend(peer);

@@ -55,16 +55,18 @@ impl Streaming {
 
     /// Waits until `bytes` that are sent for a move are within `moves.bytes_per_second`.
     pub async fn pace(&self, bytes: usize) {
-        self.service.moves_pacer.spend(bytes, self.service.clock.now()).await;
+        self.service.moves_pacer.spend(bytes, self.service.node.clock.now()).await;
     }
 
     /// Pulls the rows that this node lacks from a peer, for some ring partitions of a keyspace.
     pub async fn copy(&self, keyspace: &str, peer: HostId, partitions: &[u16]) -> CopyOutcome {
-        let Some(snapshot) = self.service.cluster.snapshot() else { return CopyOutcome::default() };
+        let Some(snapshot) = self.service.node.cluster.snapshot() else {
+            return CopyOutcome::default();
+        };
         if std::mem::take(&mut self.state.lock().has_removed) {
             self.service.forget_hashes();
         }
-        let store = self.service.replica.store_identity().store;
+        let store = self.service.node.replica.store_identity().store;
         let mut all = SessionOutcome::default();
         for (source, partitions) in self.by_source(keyspace, partitions) {
             let shares = keyspace_shares(&snapshot, keyspace, peer, &partitions);
@@ -91,7 +93,7 @@ impl Streaming {
     /// Makes this node and the other replicas of newly copied ring partitions trust each other,
     /// through the sources. Where that fails, their stored rows are compared later.
     pub async fn introduce(&self, snapshot: &Snapshot, partitions: &[PartitionId]) {
-        let me = (self.service.cluster.me(), self.service.replica.store_identity().store);
+        let me = (self.service.node.cluster.me(), self.service.node.replica.store_identity().store);
         let mut pairs: BTreeMap<(HostId, HostId), Vec<Span>> = BTreeMap::new();
         for (keyspace, entry) in &snapshot.keyspaces {
             let mut shared: BTreeMap<_, Vec<u16>> = BTreeMap::new();
@@ -160,7 +162,7 @@ impl Streaming {
         if kept.is_empty() {
             return Ok(());
         }
-        self.service.replica.note_exchange_times(kept).await
+        self.service.node.replica.note_exchange_times(kept).await
     }
 
     /// Pulls what the peer's journal does not prove to be here already.
@@ -175,7 +177,7 @@ impl Streaming {
             Ok(session) => session,
             Err(failure) => return SessionOutcome::failed(failure),
         };
-        let me = (self.service.cluster.me(), self.service.replica.store_identity().store);
+        let me = (self.service.node.cluster.me(), self.service.node.replica.store_identity().store);
         let spans = spans_of(snapshot, shares);
         let via = (source != peer).then_some(source);
         let result = match session.ask_to_verify(me, spans, via).await {
@@ -230,6 +232,6 @@ impl Streaming {
 
     fn streaming_source(&self, keyspace: &str, partition: u16) -> Option<HostId> {
         let (source, store) = *self.state.lock().sources.get(&(keyspace.to_owned(), partition))?;
-        (store == self.service.replica.store_identity().store).then_some(source)
+        (store == self.service.node.replica.store_identity().store).then_some(source)
     }
 }

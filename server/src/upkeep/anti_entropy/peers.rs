@@ -47,12 +47,12 @@ enum NextRound {
 impl AntiEntropy {
     /// Runs a loop for each other member, until the task is dropped.
     pub(super) async fn keep_verifying(&self) {
-        let me = self.cluster.me();
-        let mut epochs = self.cluster.watch_epoch();
+        let me = self.node.cluster.me();
+        let mut epochs = self.node.cluster.watch_epoch();
         let mut running = BTreeSet::from([me]);
         let mut loops = FuturesUnordered::new();
         loop {
-            for member in self.cluster.snapshot().iter().flat_map(|it| &it.value.members) {
+            for member in self.node.cluster.snapshot().iter().flat_map(|it| &it.value.members) {
                 if running.insert(member.host) {
                     loops.push(self.keep_verifying_with(member.host));
                 }
@@ -68,12 +68,12 @@ impl AntiEntropy {
     /// Runs one round with a peer. The backlog and stored rows are compared only until `until`.
     /// Returns whether the next round should follow at once.
     pub(super) async fn round_with(&self, peer: HostId, settle: Duration, until: Instant) -> bool {
-        let begun = self.clock.now();
+        let begun = self.node.clock.now();
         let start = self.round_start();
         let position = self.collect_all_changes().await;
         let Ok(mut session) = self.session(peer, Mode::Repair) else { return false };
         let snapshot = session.snapshot.clone();
-        let spans = spans_of(&snapshot, &shares_with(&snapshot, self.cluster.me(), peer));
+        let spans = spans_of(&snapshot, &shares_with(&snapshot, self.node.cluster.me(), peer));
         if spans.is_empty() && !self.journal(|journal| journal.has_trust(peer)) {
             self.lags.forget(peer);
             self.count_round(Some(peer));
@@ -116,7 +116,7 @@ impl AntiEntropy {
 
     /// Whether the rounds with a peer can run now.
     pub(super) fn has_rounds_with(&self, peer: HostId) -> bool {
-        peer != self.cluster.me() && self.cluster.alive().contains(&peer)
+        peer != self.node.cluster.me() && self.node.cluster.alive().contains(&peer)
     }
 
     /// Returns the untrusted parts of `spans`, except those of a new replica. Streaming brings its
@@ -127,7 +127,7 @@ impl AntiEntropy {
         peer: HostId,
         spans: &[Span],
     ) -> Vec<Span> {
-        let pair = [self.cluster.me(), peer];
+        let pair = [self.node.cluster.me(), peer];
         let is_settled = |placement: &Placement, partition: PartitionId| {
             pair.iter().all(|host| placement.old(partition).contains(host))
         };
@@ -137,17 +137,17 @@ impl AntiEntropy {
 
     /// Returns the peer when it is no longer a member.
     async fn keep_verifying_with(&self, peer: HostId) -> HostId {
-        let mut next = self.clock.now() + self.pause();
-        while self.cluster.snapshot().is_some_and(|it| it.member(peer).is_some()) {
+        let mut next = self.node.clock.now() + self.pause();
+        while self.node.cluster.snapshot().is_some_and(|it| it.member(peer).is_some()) {
             let is_hurried = self.wait_for_round(peer, next).await || self.is_pressing(peer);
-            next = self.clock.now() + self.pause();
+            next = self.node.clock.now() + self.pause();
             if self.fence.is_up() || !self.has_rounds_with(peer) {
                 self.lags.forget(peer);
                 continue;
             }
             let settle = self.options.settle / if is_hurried { HURRIED_DIVISOR } else { 1 };
             if self.round_with(peer, settle, next).await {
-                next = self.clock.now();
+                next = self.node.clock.now();
             }
         }
         self.lags.forget(peer);
@@ -157,14 +157,14 @@ impl AntiEntropy {
     /// Waits until `next`. Returns `true` earlier after many new changes, or if the peer returns
     /// and has missed writes that have no hints.
     async fn wait_for_round(&self, peer: HostId, next: Instant) -> bool {
-        let mut liveness = self.cluster.watch_liveness();
+        let mut liveness = self.node.cluster.watch_liveness();
         let mut grown = self.trust.grown.subscribe();
         loop {
             let is_hurried = tokio::select! {
                 biased;
                 () = sleep_until(next) => return false,
                 Ok(()) = liveness.changed() => {
-                    let missed = self.replica.missed_unhinted();
+                    let missed = self.node.replica.missed_unhinted();
                     self.has_rounds_with(peer) && missed.take(peer)
                 }
                 Ok(()) = grown.changed() => {
@@ -191,12 +191,12 @@ impl Session<'_> {
         for mut span in service.to_compare(&self.snapshot, peer, spans) {
             while !span.is_empty() {
                 let turn = async {
-                    service.comparing.wait(service.clock.now()).await;
+                    service.comparing.wait(service.node.clock.now()).await;
                     service.comparisons.acquire().await
                 };
                 let Ok(_turn) = timeout_at(until, turn).await else { return Ok(NextRound::Later) };
-                let now = service.clock.now();
-                let is_taken = service.cluster.me() > peer
+                let now = service.node.clock.now();
+                let is_taken = service.node.cluster.me() > peer
                     && service.acknowledged_at(peer).is_some_and(|at| now < at + YIELD_TIME);
                 if is_taken || now >= until {
                     return Ok(NextRound::Later);
@@ -207,12 +207,13 @@ impl Session<'_> {
                 let open = service.journal(|it| it.untrusted(peer, std::slice::from_ref(&span)));
                 let Some(first) = open.first() else { break };
                 let position = service.collect_changes();
-                let cpu = service.clock.thread_cpu_time();
-                let piece = service.replica.read_piece(first, service.replica.piece_size())?;
+                let cpu = service.node.clock.thread_cpu_time();
+                let piece =
+                    service.node.replica.read_piece(first, service.node.replica.piece_size())?;
                 let bytes = u32::try_from(piece.bytes()).unwrap_or(u32::MAX);
                 let reading = Duration::from_secs(1) * bytes / BYTES_PER_SECOND / COMPARING_DIVISOR;
                 service.comparing.charge_time(
-                    service.clock.thread_cpu_time().saturating_sub(cpu).max(reading),
+                    service.node.clock.thread_cpu_time().saturating_sub(cpu).max(reading),
                     now,
                 );
                 span.start = self.compare_and_record(&piece, position).await?;

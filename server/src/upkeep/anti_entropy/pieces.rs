@@ -62,8 +62,8 @@ impl Session<'_> {
         for mut span in spans {
             while !span.is_empty() {
                 let position = self.service.collect_changes();
-                let piece =
-                    self.service.replica.read_piece(&span, self.service.replica.piece_size())?;
+                let replica = &self.service.node.replica;
+                let piece = replica.read_piece(&span, replica.piece_size())?;
                 span.start = self.compare_and_record(&piece, position).await?;
             }
         }
@@ -134,12 +134,12 @@ impl Session<'_> {
     /// Sends rows to the peer, each in as many parts as its size needs.
     pub(super) async fn push(&mut self, rows: Vec<(Bytes, Bytes)>) -> Result<(), SessionFailure> {
         self.service.note_sent(rows.iter().map(|(key, row)| hash_of(key, row)));
-        let row_bytes_max = self.service.peers.pool.row_bytes_max();
+        let row_bytes_max = self.service.node.peers.pool.row_bytes_max();
         let parts = rows.into_iter().flat_map(|(key, row)| {
             pieces(&row, row_bytes_max).into_iter().map(move |part| (key.clone(), part))
         });
         let len = |(key, row): &(Bytes, Bytes)| key.len() + row.len();
-        let read_at = self.service.clock.now();
+        let read_at = self.service.node.clock.now();
         let mut bytes = 0;
         for rows in chunked(parts, (KEYS_TOGETHER, self.service.page_bytes()), len) {
             self.check_age(read_at, rows.iter().map(|(key, _)| key))?;
@@ -197,7 +197,7 @@ impl Session<'_> {
         let mut nodes = tree.top();
         loop {
             nodes = tree.descend(&nodes, &theirs).ok_or(SessionFailure::BadResponse)?;
-            plant!(self.service.options.faults, SkipSubtree, nodes.indexes.pop());
+            plant!(self.service.node.faults, SkipSubtree, nodes.indexes.pop());
             if nodes.height == 0 {
                 break;
             }
@@ -238,7 +238,7 @@ impl Session<'_> {
         let mut listed = Vec::new();
         for (number, key) in (1..).zip(keys) {
             take_turns(number).await;
-            let row = self.service.replica.readable_row(key)?;
+            let row = self.service.node.replica.readable_row(key)?;
             if row.is_some() || self.mode != Mode::Give {
                 spans.push(span_of_key(key));
                 listed.extend(row.map(|row| (key.clone(), Digest::of_row(key, &row))));
@@ -278,7 +278,7 @@ impl Session<'_> {
             take_turns(number).await;
             // A write that was in flight may have arrived.
             let mine =
-                self.service.replica.readable_row(&key)?.map(|row| Digest::of_row(&key, &row));
+                self.service.node.replica.readable_row(&key)?.map(|row| Digest::of_row(&key, &row));
             if mine != theirs {
                 self.count(
                     &key,
@@ -304,7 +304,7 @@ impl Session<'_> {
         let mut open = open.into_iter().peekable();
         while let Some((key, theirs)) = open.next() {
             take_turns(open.len() + 1).await;
-            let row = self.service.replica.readable_row(&key)?;
+            let row = self.service.node.replica.readable_row(&key)?;
             if let Some(row) = row.filter(|row| theirs != Some(Digest::of_row(&key, row))) {
                 self.count(&key, ExchangeStats { pushed: 1, ..Default::default() });
                 bytes += key.len() + row.len();
@@ -330,7 +330,7 @@ impl Session<'_> {
         open: &mut Differing,
     ) -> Result<(), SessionFailure> {
         while let Some(first) = keys.first().cloned() {
-            let asked_at = self.service.clock.now();
+            let asked_at = self.service.node.clock.now();
             let (Reply::Rows { rows, rest }, _) = self.ask(Request::Fetch(keys.clone())).await?
             else {
                 return Err(SessionFailure::BadResponse);
@@ -346,7 +346,8 @@ impl Session<'_> {
                 open.insert(Bytes::copy_from_slice(key), Some(Digest::of_row(key, row)));
             }
             self.check_age(asked_at, rows.iter().map(|(key, _)| key))?;
-            self.service.replica.repair_readable_rows(rows).await.map_err(SessionFailure::Merge)?;
+            let replica = &self.service.node.replica;
+            replica.repair_readable_rows(rows).await.map_err(SessionFailure::Merge)?;
             self.spend(bytes).await;
             keys.retain(|key| rest.as_ref().is_some_and(|rest| key >= rest));
         }

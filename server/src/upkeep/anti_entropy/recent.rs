@@ -96,7 +96,7 @@ impl Session<'_> {
                     if service.in_turn(peer, due, batch).await.transpose()?.is_none() {
                         return Ok(None);
                     }
-                    is_due = service.clock.now() >= due || service.is_pressing(peer);
+                    is_due = service.node.clock.now() >= due || service.is_pressing(peer);
                 }
             }
         }
@@ -174,7 +174,7 @@ impl Session<'_> {
     /// Compares rows. Those of which only one node is a replica are only sent.
     async fn compare_changed(&mut self, keys: Vec<&[u8]>) -> Result<(), SessionFailure> {
         let mut locator = Locator { snapshot: &self.snapshot, last: None };
-        let pair = [self.service.cluster.me(), self.peer];
+        let pair = [self.service.node.cluster.me(), self.peer];
         let (shared, given) = keys.into_iter().map(Bytes::copy_from_slice).partition(|key| {
             let replicas = locator.find(key).map(|(it, partition)| it.replicas(partition));
             replicas.is_some_and(|replicas| pair.iter().all(|host| replicas.contains(host)))
@@ -227,7 +227,7 @@ impl AntiEntropy {
         if let Some(via) = via
             && !open.is_empty()
         {
-            let run = || self.replica.peer_places().get(to.0).map(|it| it.place.run);
+            let run = || self.node.replica.peer_places().get(to.0).map(|it| it.place.run);
             let first_run = run();
             let verifying = self.verify_through(via, to, &open, position);
             let verified = timeout(self.patience(&open), verifying).await;
@@ -262,7 +262,7 @@ impl AntiEntropy {
         position: Position,
     ) -> Result<Vec<Span>, SessionFailure> {
         let mut session = self.session(via, Mode::Give)?;
-        plant!(self.options.faults, SourceUnverified, return session.pass_on(to, spans).await);
+        plant!(self.node.faults, SourceUnverified, return session.pass_on(to, spans).await);
         let passed = without(spans, &session.verify_recent(position, spans).await?);
         session.pass_on(to, &passed).await
     }

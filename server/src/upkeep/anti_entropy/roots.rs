@@ -46,9 +46,9 @@ impl AntiEntropy {
         deadline: Instant,
     ) -> BTreeMap<u32, TableRoots> {
         let mut all = BTreeMap::new();
-        let Some(snapshot) = self.cluster.snapshot() else { return all };
-        let me = self.cluster.me();
-        let store = self.replica.store_identity().store;
+        let Some(snapshot) = self.node.cluster.snapshot() else { return all };
+        let me = self.node.cluster.me();
+        let store = self.node.replica.store_identity().store;
         for &table_epoch in tables {
             let table = snapshot.table_by_id(TableId(table_epoch.table));
             let Some(table) = table.filter(|it| it.epoch == table_epoch.epoch) else { continue };
@@ -57,7 +57,7 @@ impl AntiEntropy {
             for partition in snapshot.ring.partitions().iter() {
                 let number = partition.number();
                 let Some(tokens) = tokens_of(&snapshot, table_epoch, number, me) else { continue };
-                let root = if self.clock.now() < deadline {
+                let root = if self.node.clock.now() < deadline {
                     Some(self.digests.of(table_epoch, number, &tokens).await)
                 } else {
                     self.digests.unchanged(table_epoch, number, &tokens)

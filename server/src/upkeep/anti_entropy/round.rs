@@ -67,9 +67,9 @@ impl AntiEntropy {
             return Err(RoundRefusal::Fenced);
         }
         if let Some(table) = &request.table {
-            let snapshot = self.cluster.snapshot();
-            let held =
-                snapshot.map(|snapshot| super::shared_ranges::held(&snapshot, self.cluster.me()));
+            let snapshot = self.node.cluster.snapshot();
+            let held = snapshot
+                .map(|snapshot| super::shared_ranges::held(&snapshot, self.node.cluster.me()));
             let mut held = held.iter().flatten();
             if !held.any(|(_, name, partitions)| name == table && !partitions.is_empty()) {
                 return Err(RoundRefusal::NoTable { table: table.clone() });
@@ -110,9 +110,9 @@ impl AntiEntropy {
         loop {
             self.rounds.is_asked.notified().await;
             let request = self.last_round().map(|round| round.request).unwrap_or_default();
-            let started = self.clock.now();
+            let started = self.node.clock.now();
             self.run_round(request, started).await;
-            let took_ms = u64::try_from((self.clock.now() - started).as_millis());
+            let took_ms = u64::try_from((self.node.clock.now() - started).as_millis());
             self.rounds.update(|round| {
                 (round.is_done, round.took_ms) = (true, took_ms.unwrap_or(u64::MAX));
             });
@@ -125,8 +125,8 @@ impl AntiEntropy {
             self.rounds.update(|round| round.failures.push(failure));
         }
         let start = self.begin_verifying();
-        let Some(snapshot) = self.cluster.snapshot() else { return };
-        let mut shares = shares(&snapshot, self.cluster.me());
+        let Some(snapshot) = self.node.cluster.snapshot() else { return };
+        let mut shares = shares(&snapshot, self.node.cluster.me());
         shares.retain(|share| request.table.as_ref().is_none_or(|table| *table == share.table));
         // One peer at a time, so that rows repaired from one are not pulled from the next.
         shares.sort_by_key(|share| share.peer);
@@ -134,7 +134,7 @@ impl AntiEntropy {
             shares.iter().map(|share| share.partitions.len() as u64).sum()
         };
         self.rounds.update(|round| round.partitions = count(&shares));
-        let alive = self.cluster.alive();
+        let alive = self.node.cluster.alive();
         let (shares, dead): (Vec<_>, Vec<_>) =
             shares.into_iter().partition(|share| alive.contains(&share.peer));
         for share in &dead {
@@ -142,7 +142,7 @@ impl AntiEntropy {
         }
         for peer in shares.chunk_by(|one, next| one.peer == next.peer).map(|it| it[0].peer) {
             if let Ok(mut session) = self.session(peer, Mode::Preview) {
-                let age_ms = (self.clock.now() - started).as_millis().try_into().unwrap_or(0);
+                let age_ms = (self.node.clock.now() - started).as_millis().try_into().unwrap_or(0);
                 // The sessions report a peer that does not respond.
                 _ = session.tell(Request::Scrub(age_ms)).await;
             }

@@ -118,14 +118,14 @@ impl Session<'_> {
         request: Request,
     ) -> Result<(Reply, Position), SessionFailure> {
         let header = Header {
-            from: self.service.replica.store_identity().store,
+            from: self.service.node.replica.store_identity().store,
             to: self.store,
             is_fenced: self.service.fence.is_up(),
             only_gives: self.mode == Mode::Give,
         };
-        let body = encode(&(header, request, self.service.replica.place_report()));
+        let body = encode(&(header, request, self.service.node.replica.place_report()));
         let sent = body.len() as u64;
-        let request = PeerRequest::Compare { created_us: self.service.clock.wall_us() };
+        let request = PeerRequest::Compare { created_us: self.service.node.clock.wall_us() };
         let call = Call::new(request, body, PeerAnswer::Exchanged { is_fenced: false }, Some);
         let PeerReply { answer, body, .. } = self.send(call).await?;
         self.service.counters.bytes_sent.add(sent);
@@ -158,7 +158,7 @@ impl Session<'_> {
             Mode::Repair | Mode::Preview => &self.service.pacer,
             Mode::Pull | Mode::Give => &self.service.moves_pacer,
         };
-        pacer.spend(bytes, self.service.clock.now()).await;
+        pacer.spend(bytes, self.service.node.clock.now()).await;
     }
 
     /// Fails if rows that were requested at `asked_at` are too old to be merged.
@@ -167,9 +167,9 @@ impl Session<'_> {
         asked_at: Instant,
         keys: impl IntoIterator<Item = impl AsRef<[u8]>>,
     ) -> Result<(), SessionFailure> {
-        let age = self.service.clock.now().saturating_duration_since(asked_at);
+        let age = self.service.node.clock.now().saturating_duration_since(asked_at);
         let wait =
-            self.service.cluster.wait_of_keys(keys).shortest(self.service.options.age_max * 2);
+            self.service.node.cluster.wait_of_keys(keys).shortest(self.service.options.age_max * 2);
         if age > wait / 2 { Err(SessionFailure::Late) } else { Ok(()) }
     }
 
@@ -204,8 +204,8 @@ impl Session<'_> {
         let service = self.service;
         let epoch = self.snapshot.epoch();
         let member = self.snapshot.member(self.peer).ok_or(SessionFailure::Outdated)?;
-        let deadline = service.clock.now() + service.options.answer_wait;
-        let reply = service.peers.send(member, &call.at_epoch(epoch), deadline).await?;
+        let deadline = service.node.clock.now() + service.options.answer_wait;
+        let reply = service.node.peers.send(member, &call.at_epoch(epoch), deadline).await?;
         if reply.epoch > epoch {
             // The peer may have tables that the snapshot lacks.
             service.verified.note_unreceived(self.peer);
@@ -241,12 +241,12 @@ impl AntiEntropy {
     ) -> Result<T, SessionFailure> {
         let (message, rest) =
             postcard::take_from_bytes(body).map_err(|_| SessionFailure::BadResponse)?;
-        plant!(self.options.faults, TrustWithoutPlace, return Ok(message));
+        plant!(self.node.faults, TrustWithoutPlace, return Ok(message));
         if rest.is_empty() {
             return Ok(message);
         }
         let place = decode(rest).map_err(|_| SessionFailure::BadResponse)?;
-        let is_known_run = self.replica.peer_places().note(peer, place);
+        let is_known_run = self.node.replica.peer_places().note(peer, place);
         if is_known_run { Ok(message) } else { Err(SessionFailure::Restarted) }
     }
 
@@ -263,6 +263,6 @@ impl AntiEntropy {
 
     /// The size at which a message of rows or keys ends.
     pub(super) fn page_bytes(&self) -> usize {
-        PAGE_BYTES_MAX.min(self.peers.pool.row_bytes_max() / 4)
+        PAGE_BYTES_MAX.min(self.node.peers.pool.row_bytes_max() / 4)
     }
 }

@@ -62,7 +62,7 @@ impl AntiEntropy {
     pub async fn save_trust(&self) {
         // An epoch that is too old, or a store id that is replaced meanwhile, only ends more trust.
         let epoch = self.follow().map_or(0, |snapshot| snapshot.epoch());
-        let store = self.replica.store_identity().store;
+        let store = self.node.replica.store_identity().store;
         let before = *self.trust.saved.lock();
         let is_recovered = self.fence.is_exchanged();
         let changed = self.journal(|journal| {
@@ -75,7 +75,7 @@ impl AntiEntropy {
         });
         let Some((after, record)) = changed else { return };
         if let Err(error) =
-            self.replica.commits().commit(SaveTrust::new(&record, before.first)).await
+            self.node.replica.commits().commit(SaveTrust::new(&record, before.first)).await
         {
             if error.is_disk_full() && before.first < after.first {
                 self.remove_without_trust(after.first);
@@ -93,7 +93,7 @@ impl AntiEntropy {
         let interval = self.options.interval;
         let removal_pause = (interval * 3).clamp(REMOVAL_PAUSE.0, REMOVAL_PAUSE.1);
         let mut old_end = self.journal(|it| it.numbers().end);
-        let mut removed_at = self.clock.now();
+        let mut removed_at = self.node.clock.now();
         // The first wait needs the limit. The loop reports an error.
         _ = self.limit_bytes(0);
         loop {
@@ -104,9 +104,10 @@ impl AntiEntropy {
             if self.follow().is_some_and(|snapshot| snapshot.value.members.len() == 1) {
                 self.drop_if_idle(end_before);
             }
-            if self.clock.now() >= removed_at + removal_pause {
+            if self.node.clock.now() >= removed_at + removal_pause {
                 self.journal(|journal| journal.drop_verified(old_end));
-                (old_end, removed_at) = (self.journal(|it| it.numbers().end), self.clock.now());
+                (old_end, removed_at) =
+                    (self.journal(|it| it.numbers().end), self.node.clock.now());
             }
             if let Err(error) = self.drop_excess().await {
                 tracing::warn!(%error, "could not shorten the journal, will retry");
@@ -130,16 +131,16 @@ impl AntiEntropy {
     fn compact_removed(&self) {
         let first = self.trust.saved.lock().first;
         let range = journal::range_of(&(0..first));
-        let removed = self.replica.engine().maintenance().bytes_of(Family::Journal, &range);
+        let removed = self.node.replica.engine().maintenance().bytes_of(Family::Journal, &range);
         if removed >= GAIN_BYTES_MIN
             && self.bytes_from(first).is_ok_and(|kept| kept <= removed / REMOVED_PER_KEPT)
         {
-            self.replica.garbage().add_emptied(Family::Journal, range);
+            self.node.replica.garbage().add_emptied(Family::Journal, range);
         }
     }
 
     fn bytes_from(&self, first: u64) -> Result<u64, EngineError> {
-        self.replica.commits().journal().bytes_from(self.replica.engine().as_ref(), first)
+        self.node.replica.commits().journal().bytes_from(self.node.replica.engine().as_ref(), first)
     }
 
     /// Waits until the journal has grown by a quarter of its limit. On a small disk, that can take
@@ -153,7 +154,7 @@ impl AntiEntropy {
 
     /// Updates and returns the limit of a journal that has `bytes` now.
     fn limit_bytes(&self, bytes: u64) -> Result<u64, EngineError> {
-        let engine = self.replica.engine();
+        let engine = self.node.replica.engine();
         if engine.room().is_err() {
             let usual = self.trust.limit_bytes.load(Ordering::Relaxed);
             return Ok(usual.min(READ_BYTES.max(bytes / 2)));
@@ -179,7 +180,7 @@ impl AntiEntropy {
         while bytes > limit && oldest.start < last {
             let (changes, end) = self.read_records(&oldest, bytes - limit)?;
             let mut regions = changes.regions();
-            plant!(self.options.faults, TrimKeepsTrust, regions.clear());
+            plant!(self.node.faults, TrimKeepsTrust, regions.clear());
             self.journal(|journal| journal.drop_oldest(end, &regions));
             tokio::task::yield_now().await;
             oldest = self.journal(|journal| journal.oldest());
@@ -195,7 +196,7 @@ impl AntiEntropy {
         bytes_max: u64,
     ) -> Result<(Changes, u64), EngineError> {
         let read =
-            journal::read(self.replica.engine().as_ref(), numbers, bytes_max.min(READ_BYTES));
+            journal::read(self.node.replica.engine().as_ref(), numbers, bytes_max.min(READ_BYTES));
         if let Err(EngineError::Corrupt { .. }) = read {
             self.journal(Journal::reset);
         }
@@ -204,8 +205,8 @@ impl AntiEntropy {
 
     /// Restores the stored trust, as far as `snapshot` shows that the peers have kept their rows.
     pub(super) fn restore_trust(&self, snapshot: &Snapshot, first_sequence: u64) {
-        let engine = self.replica.engine().as_ref();
-        let store = self.replica.store_identity().store;
+        let engine = self.node.replica.engine().as_ref();
+        let store = self.node.replica.store_identity().store;
         let mut epoch = snapshot.epoch();
         if let Some(saved) = saved::take_journal(engine, store, first_sequence) {
             self.import(&saved);
@@ -231,7 +232,7 @@ impl AntiEntropy {
 
     /// Continues the journal of release 0.1.4. Each of its segments becomes a record.
     fn import(&self, saved: &SavedJournal) {
-        let records = self.replica.commits().journal();
+        let records = self.node.replica.commits().journal();
         let mut batch = Batch::default();
         let mut positions = vec![self.collect_changes()];
         for segment in &saved.segments {
@@ -239,7 +240,7 @@ impl AntiEntropy {
             records.close(records.open(segment, &mut batch), None);
             positions.push(self.collect_changes());
         }
-        if let Err(error) = self.replica.engine().commit(&batch, Durability::Synced) {
+        if let Err(error) = self.node.replica.engine().commit(&batch, Durability::Synced) {
             return tracing::info!(%error, "could not keep the saved journal: comparing all rows");
         }
         for (host, store, index, spans) in &saved.peers {
@@ -252,7 +253,7 @@ impl AntiEntropy {
     /// Removes the records below `first` from a disk that accepts only range deletions, if that
     /// frees much. The stored trust goes with them, until the next save succeeds.
     fn remove_without_trust(&self, first: u64) {
-        let engine = self.replica.engine();
+        let engine = self.node.replica.engine();
         let range = journal::range_of(&(0..first));
         if engine.maintenance().bytes_of(Family::Journal, &range) < FILE_BYTES_MIN {
             return;
@@ -269,7 +270,7 @@ impl AntiEntropy {
 
     /// Deletes the files that hold only records below `first`.
     fn free_space(&self, first: u64) {
-        let engine = self.replica.engine();
+        let engine = self.node.replica.engine();
         let range = journal::range_of(&(0..first));
         let is_full = engine.room().is_err();
         if (is_full || engine.maintenance().bytes_of(Family::Journal, &range) >= FILE_BYTES_MIN)
@@ -278,7 +279,7 @@ impl AntiEntropy {
             tracing::debug!(%error, "could not delete the files of the journal");
         }
         if is_full {
-            self.replica.garbage().add_emptied(Family::Journal, range);
+            self.node.replica.garbage().add_emptied(Family::Journal, range);
         }
     }
 }

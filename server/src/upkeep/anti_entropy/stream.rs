@@ -41,9 +41,9 @@ impl Session<'_> {
     /// Merges the first rows of `span`, and returns the part that they cover.
     async fn stream_file(&mut self, span: &Span) -> Result<Span, SessionFailure> {
         let service = self.service;
-        let begun = self.service.clock.now();
+        let begun = self.service.node.clock.now();
         let file_bytes = (service.options.memory_bytes / 2).clamp(FILE_BYTES.0, FILE_BYTES.1);
-        let wait = service.cluster.wait_of_keys([&span.start]);
+        let wait = service.node.cluster.wait_of_keys([&span.start]);
         let until = begun + FILL_MAX.min(wait.shortest(service.options.age_max * 2) / 8);
         let mut done = span.start.clone()..span.start.clone();
         let mut pages = Vec::new();
@@ -62,7 +62,8 @@ impl Session<'_> {
             // The first request is sent alone, so its position precedes all reads of this file.
             first_position.get_or_insert(position);
             (done.end, bytes) = (rest.start.clone(), bytes + rows.len());
-            room = if service.clock.now() < until { file_bytes.saturating_sub(bytes) } else { 0 };
+            room =
+                if service.node.clock.now() < until { file_bytes.saturating_sub(bytes) } else { 0 };
             let gap = plan.note(&asked, rest, rows.len());
             pages.push(rows);
             match gap {
@@ -74,11 +75,11 @@ impl Session<'_> {
         drop(in_flight);
         let theirs = first_position.ok_or(SessionFailure::BadResponse)?;
         let mine = service.collect_changes();
-        let was_empty = !service.replica.has_rows_in(&done)?;
+        let was_empty = !service.node.replica.has_rows_in(&done)?;
         let count = pages.iter().map(|page| RowList::entries(page).count() as u64).sum();
         self.check_age(begun, [&span.start])?;
         let is_ingested =
-            service.replica.load(&done, pages).await.map_err(SessionFailure::Merge)?;
+            service.node.replica.load(&done, pages).await.map_err(SessionFailure::Merge)?;
         self.count(&done.start, ExchangeStats { differences: count, pulled: count, pushed: 0 });
         // The peer knows the hashes of its pages, but not those of rows that are merged one by one.
         if was_empty && is_ingested {

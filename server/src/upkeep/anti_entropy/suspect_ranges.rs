@@ -37,14 +37,15 @@ impl Recovery<'_> {
         ranges: &mut Vec<KeyRange>,
     ) -> Result<(), String> {
         while let Some(range) = ranges.last() {
-            let now = self.service.clock.wall_us();
-            let found = self.service.replica.old_rows(range, now, now - self.service.age_max_us());
+            let now = self.service.node.clock.wall_us();
+            let found =
+                self.service.node.replica.old_rows(range, now, now - self.service.age_max_us());
             let (rows, behind) = found.map_err(|error| error.to_string())?;
             let purged = self.purged_of(snapshot, rows).await?;
             if !purged.is_empty() {
                 let purged = purged.into_iter().map(|row| (row.key, row.digest)).collect();
                 let removed =
-                    self.service.replica.purge(purged).await.map_err(|it| it.to_string())?;
+                    self.service.node.replica.purge(purged).await.map_err(|it| it.to_string())?;
                 tracing::warn!(removed, "deleted rows had reappeared and were removed");
             }
             ranges.pop();
@@ -61,13 +62,13 @@ impl Recovery<'_> {
         snapshot: &Snapshot,
         rows: Vec<OldRow>,
     ) -> Result<Vec<OldRow>, String> {
-        let me = self.service.cluster.me();
-        let alive = self.service.cluster.alive();
+        let me = self.service.node.cluster.me();
+        let alive = self.service.node.cluster.alive();
         let mut asked: BTreeMap<HostId, Vec<usize>> = BTreeMap::new();
         let mut others = vec![0; rows.len()];
         for (at, row) in rows.iter().enumerate() {
             let owners = owners_of(snapshot, &row.key);
-            let keeps_hint = self.service.replica.keeps_hint(&row.key, owners);
+            let keeps_hint = self.service.node.replica.keeps_hint(&row.key, owners);
             if !owners.contains(&me)
                 || !owners.iter().all(|owner| alive.contains(owner))
                 || keeps_hint.map_err(|error| error.to_string())?
@@ -106,7 +107,7 @@ impl Recovery<'_> {
         rows.for_each(|row| list.push(&row.key, &row.written_us.to_be_bytes()));
         let read = |body: Bytes| Some(body.iter().map(|byte| Recall::read(*byte)).collect());
         let call = Call::new(PeerRequest::Recall, list.into_body(), PeerAnswer::Recall, read);
-        match self.service.peers.call(member, &call, self.service.options.answer_wait).await {
+        match self.service.node.peers.call(member, &call, self.service.options.answer_wait).await {
             Ok(recalls) => Ok(Some(recalls)),
             Err(CallFailure::Refused(Refusal::Fenced)) => Ok(None),
             Err(failure) => Err(format!("{}: {failure}", snapshot.node_name(host))),
@@ -133,7 +134,7 @@ impl AntiEntropy {
             let key = RowKey::read(key).map_err(|_| Refusal::Damaged)?;
             let written_us = written_us.as_ref().try_into().map_err(|_| Refusal::Damaged)?;
             let held_it = self.held_all_of(peer, &key, i64::from_be_bytes(written_us));
-            recalls.push(self.replica.recall(&key, held_it).byte());
+            recalls.push(self.node.replica.recall(&key, held_it).byte());
             if recalls.len().is_multiple_of(READS_TOGETHER) {
                 tokio::task::yield_now().await;
             }
@@ -144,9 +145,9 @@ impl AntiEntropy {
     /// Returns whether this node was in sync with `peer` on the row's ring partition after the row
     /// was written. The sync must be at least `age_max` later, to rule out clock skew.
     fn held_all_of(&self, peer: HostId, key: &RowKey, written_us: i64) -> bool {
-        let Some(snapshot) = self.cluster.snapshot() else { return false };
+        let Some(snapshot) = self.node.cluster.snapshot() else { return false };
         let partition = snapshot.ring.partition_of(key.token()).number();
-        let store = self.replica.store_identity().store;
+        let store = self.node.replica.store_identity().store;
         let complete_us = self.history.complete_us(store, key.table_epoch(), peer, partition);
         complete_us.is_some_and(|at| at.saturating_sub(written_us) >= self.age_max_us())
     }

@@ -24,16 +24,17 @@ use schema::{
 
 use super::session::SessionFailure;
 use super::*;
-use crate::clock::SystemClock;
+use crate::clock::{Clock, Random, SystemClock};
+use crate::cluster::Cluster;
 use crate::fixture::{
-    bind_listener, cell_bytes, cluster_of, create_table_with, metadata_of, open_counting, peers_of,
-    running_replica,
+    bind_listener, cell_bytes, cluster_of, create_table_with, job_context, metadata_of,
+    open_counting, peers_of, running_replica,
 };
 use crate::peer::tests::FixedHello;
 use crate::peer::{
     Body, Handler, Hello, Listener, PeerAnswer, PeerRequest, ReceivedRequest, Refusal, RowList,
 };
-use crate::replica::{DigestOptions, Missed};
+use crate::replica::{DigestOptions, Missed, Replica};
 use crate::store::commit::CommitHandle;
 use crate::store::engine::{Batch, Durability, Engine, Family};
 use crate::store::records::suspect_ranges;
@@ -62,7 +63,9 @@ impl Handler for TestHandler {
         let outcome = match received.request {
             PeerRequest::Compare { created_us } => {
                 if self.loses_trees_at.fetch_sub(1, Ordering::Relaxed) == 1 {
-                    self.service.trees.expire(self.service.clock.now() + Duration::from_mins(1));
+                    self.service
+                        .trees
+                        .expire(self.service.node.clock.now() + Duration::from_mins(1));
                 }
                 let answer = self.service.answer(from.host, created_us, &received.body).await;
                 answer.map(|(is_fenced, it)| {
@@ -90,6 +93,8 @@ impl Handler for TestHandler {
 /// A test node.
 struct Node {
     service: Arc<AntiEntropy>,
+    cluster: Arc<Cluster>,
+    replica: Arc<Replica>,
     commits: CommitHandle,
     engine: Arc<dyn Engine>,
     host: HostId,
@@ -139,42 +144,33 @@ fn born(unborn: PendingNode, value: &ClusterMetadata) -> Node {
     let metadata_cache =
         Arc::new(MetadataCache::new(peers.clone(), commits.clone(), Random::seeded(1)));
     let fence = Arc::new(Fence::load(engine.as_ref(), commits.clone()).unwrap());
-    let replica = replica.behind(Arc::clone(&fence)).in_pieces_of(piece_rows);
+    let replica = Arc::new(replica.behind(Arc::clone(&fence)).in_pieces_of(piece_rows));
     let digests = Arc::new(Digests::new(
         Arc::clone(&engine),
         Arc::clone(commits.marks()),
         Arc::clone(&clock),
         DigestOptions { trusted_for: Duration::from_hours(1), host: store_identity.host },
     ));
-    let service = Arc::new(AntiEntropy::new(AntiEntropyParts {
-        serial: None,
-        peers,
-        cluster,
-        metadata_cache,
-        replica: Arc::new(replica),
-        digests,
-        fence,
-        scrub: Scrub::new(Arc::clone(&engine), Arc::clone(&clock), false),
-        clock,
-        random: Random::seeded(1),
-        options: AntiEntropyOptions {
-            interval: Duration::from_hours(1),
-            settle: Duration::ZERO,
-            concurrency: 2,
-            journal_bytes: Some(JOURNAL_BYTES),
-            memory_bytes: 256 << 10,
-            bytes_per_second: 1 << 30,
-            moves_bytes_per_second: 1 << 30,
-            age_max: Duration::from_mins(1),
-            answer_wait: ANSWER_WAIT,
-            faults: Faults::NONE,
-        },
-    }));
+    let scrub = Scrub::new(Arc::clone(&engine), Arc::clone(&clock), false);
+    let node = JobContext { peers, ..job_context(&cluster, Arc::clone(&replica), clock) };
+    let options = AntiEntropyOptions {
+        interval: Duration::from_hours(1),
+        settle: Duration::ZERO,
+        concurrency: 2,
+        journal_bytes: Some(JOURNAL_BYTES),
+        memory_bytes: 256 << 10,
+        bytes_per_second: 1 << 30,
+        moves_bytes_per_second: 1 << 30,
+        age_max: Duration::from_mins(1),
+        answer_wait: ANSWER_WAIT,
+    };
+    let service = AntiEntropy::new(node, metadata_cache, digests, fence, scrub, None, options);
+    let service = Arc::new(service);
     let loses_trees_at = Arc::new(AtomicUsize::new(usize::MAX));
     let handler =
         TestHandler { service: Arc::clone(&service), loses_trees_at: Arc::clone(&loses_trees_at) };
     tokio::spawn(listener.serve(local, Arc::new(handler), Arc::default()));
-    Node { service, commits, engine, host: store_identity.host, loses_trees_at }
+    Node { service, cluster, replica, commits, engine, host: store_identity.host, loses_trees_at }
 }
 
 /// Starts `count` fenced nodes, sorted by host id.
@@ -220,7 +216,7 @@ impl Node {
     async fn write(&self, numbers: impl IntoIterator<Item = u64>, timestamp: i64) {
         let row = |number| (key(number).into(), cell_bytes(1, timestamp, "value"));
         let rows = numbers.into_iter().map(row).collect();
-        self.service.replica.apply(rows, Cause::Write, &[]).await.unwrap();
+        self.replica.apply(rows, Cause::Write, &[]).await.unwrap();
     }
 
     /// Writes rows of a siblings table, stamped by this node.
@@ -229,7 +225,7 @@ impl Node {
             let change = RowChange::Insert { columns: Columns::default(), marker: Expiry::Never };
             let write = Write::blind(change, write_time);
             let stamp = ReplicaMutation::Versioned { key: key(number), write };
-            self.service.replica.write(vec![stamp], &Missed::new()).await.unwrap();
+            self.replica.write(vec![stamp], &Missed::new()).await.unwrap();
         }
     }
 
@@ -250,7 +246,7 @@ impl Node {
     }
 
     fn share(&self, peer: &Self) -> SharedRanges {
-        let snapshot = self.service.cluster.snapshot().unwrap();
+        let snapshot = self.cluster.snapshot().unwrap();
         shares(&snapshot, self.host).into_iter().find(|share| share.peer == peer.host).unwrap()
     }
 
@@ -260,8 +256,8 @@ impl Node {
 
     /// Runs background rounds with each peer, until one is complete or has failed.
     async fn round(&self) {
-        let until = self.service.clock.now() + Duration::from_mins(1);
-        for peer in self.service.cluster.alive().iter().filter(|it| **it != self.host) {
+        let until = self.service.node.clock.now() + Duration::from_mins(1);
+        for peer in self.cluster.alive().iter().filter(|it| **it != self.host) {
             let settle = Duration::ZERO;
             while self.service.round_with(*peer, settle, until).await {}
         }
@@ -333,7 +329,7 @@ async fn rows_larger_than_a_frame_are_repaired_in_both_directions() {
     for (number, node) in (5..).zip(&nodes) {
         for column in 1..=2 {
             let row = (key(number).into(), cell_bytes(column, 1, vec![7; 10 << 20]));
-            node.service.replica.apply(vec![row], Cause::Write, &Missed::new()).await.unwrap();
+            node.replica.apply(vec![row], Cause::Write, &Missed::new()).await.unwrap();
         }
     }
     let outcome = nodes[0].run_session(&nodes[1], Mode::Repair).await;
@@ -380,7 +376,7 @@ async fn unreadable_rows_are_counted_and_repaired() {
             assert_eq!((round.differences, bad.service.unreadable()), (2, 2), "{round:?}");
             let round = good.asked_round(false).await;
             assert_eq!(round.failures, Vec::<String>::new());
-            assert_eq!(bad.service.replica.counters().repaired_rows.get(), 2);
+            assert_eq!(bad.replica.counters().repaired_rows.get(), 2);
             assert_eq!(good.rows(), bad.rows());
             bad.asked_round(false).await;
             assert_eq!(bad.service.unreadable(), 0);
@@ -397,7 +393,7 @@ async fn stale_or_malformed_requests_other_stores_and_unknown_table_epochs_are_r
     let ask = async |header: Header, table_epoch, age_us: i64| {
         let request = Request::Digests(vec![span_of(table_epoch, &(Token::MIN..=Token::MAX))]);
         let body = postcard::to_stdvec(&(header, request)).unwrap();
-        service.answer(nodes[1].host, service.clock.wall_us() - age_us, &body).await.map(drop)
+        service.answer(nodes[1].host, service.node.clock.wall_us() - age_us, &body).await.map(drop)
     };
     assert_eq!(ask(header, TABLE_EPOCH, 0).await, Ok(()));
     assert!(matches!(ask(header, TABLE_EPOCH, 61_000_000).await, Err(Refusal::Stale { .. })));
@@ -406,7 +402,7 @@ async fn stale_or_malformed_requests_other_stores_and_unknown_table_epochs_are_r
     }
     let unborn = TableEpoch { table: 0, epoch: 1 };
     assert_eq!(ask(header, unborn, 0).await, Err(Refusal::UnknownTable { table: 0 }));
-    let malformed = service.answer(nodes[1].host, service.clock.wall_us(), b"\xff").await;
+    let malformed = service.answer(nodes[1].host, service.node.clock.wall_us(), b"\xff").await;
     assert_eq!(malformed, Err(Refusal::Damaged));
 }
 
@@ -422,20 +418,20 @@ async fn a_fenced_store_sends_no_rows_until_it_has_recovered() {
     old[1].write(50..150, 1).await;
     new.write([1_000], 1).await;
     assert!(
-        new.service.replica.reader().fetch(Conflict::Lww, &key(1_000)).is_err(),
+        new.replica.reader().fetch(Conflict::Lww, &key(1_000)).is_err(),
         "a fenced node rejects reads"
     );
     let refused = old[0].run_session(new, Mode::Repair).await.failure;
     assert_eq!(refused, Some(SessionFailure::Refused(Refusal::Fenced)));
     assert_eq!(new.service.ask_round(RoundRequest::default()), Err(RoundRefusal::Fenced));
     let mut recovery = Recovery::new(&new.service);
-    new.service.cluster.set_alive(BTreeSet::new());
+    new.cluster.set_alive(BTreeSet::new());
     assert!(!recovery.attempt().await, "no peer is live");
-    new.service.cluster.set_alive(old.iter().map(|node| node.host).collect());
+    new.cluster.set_alive(old.iter().map(|node| node.host).collect());
     assert!(recovery.attempt().await);
     assert_eq!(new.rows().len(), 151);
     assert_eq!((old[0].rows().len(), old[1].rows().len()), (100, 100), "it sent no rows");
-    assert!(new.service.replica.reader().fetch(Conflict::Lww, &key(1_000)).unwrap().is_some());
+    assert!(new.replica.reader().fetch(Conflict::Lww, &key(1_000)).unwrap().is_some());
     new.round().await;
     old[0].round().await;
     assert!(new.rows() == old[0].rows() && new.rows() == old[1].rows());
@@ -475,11 +471,11 @@ async fn a_new_store_waits_for_as_many_replicas_as_overlap_every_quorum() {
     away.free().await;
     away.write([7], 1).await;
     let mut recovery = Recovery::new(&new.service);
-    new.service.cluster.set_alive([new.host, missed.host].into());
-    let shares = shares(&new.service.cluster.snapshot().unwrap(), new.host);
+    new.cluster.set_alive([new.host, missed.host].into());
+    let shares = shares(&new.cluster.snapshot().unwrap(), new.host);
     let has_all = recovery.fetch_all(&shares).await;
     assert!(!has_all, "a read of both would miss the row");
-    new.service.cluster.set_alive(nodes.iter().map(|node| node.host).collect());
+    new.cluster.set_alive(nodes.iter().map(|node| node.host).collect());
     assert!(recovery.fetch_all(&shares).await);
     assert_eq!(new.rows().len(), 1);
 }
@@ -535,7 +531,7 @@ async fn lost_hints_of_stand_in_rows_are_restored_before_the_fence_is_lowered() 
     for node in old {
         node.free().await;
     }
-    let snapshot = new.service.cluster.snapshot().unwrap();
+    let snapshot = new.cluster.snapshot().unwrap();
     let owners = |number: &u64| {
         let partition = snapshot.ring.partition_of(key(*number).token());
         snapshot.keyspaces["app"].placement.replicas(partition)
@@ -546,7 +542,7 @@ async fn lost_hints_of_stand_in_rows_are_restored_before_the_fence_is_lowered() 
     new.write(0..100, 1).await;
     // One row still has a hint, and that hint is not for the first owner.
     let kept = (others[0], owners(&others[0])[1]);
-    new.service.replica.keep_hints(vec![key(kept.0).into()], &[kept.1]).await.unwrap();
+    new.replica.keep_hints(vec![key(kept.0).into()], &[kept.1]).await.unwrap();
     assert!(Recovery::new(&new.service).attempt().await);
     let hints = new.engine.rows(Family::Hints, &KeyRange::all(), Order::Forward, 999).unwrap();
     let found: BTreeSet<Bytes> = hints.into_iter().map(|(hint, _)| hint).collect();
@@ -576,7 +572,7 @@ async fn resurrected_rows_are_removed_before_the_fence_is_lowered() {
     for node in old {
         node.behind_its_back(purged.clone(), None);
     }
-    new.stamp([unspread], new.service.clock.wall_us()).await;
+    new.stamp([unspread], new.service.node.clock.wall_us()).await;
     new.commits.renew(StoreId(4_711)).await.unwrap();
     register(&nodes, new);
     assert!(Recovery::new(&new.service).attempt().await);
@@ -596,7 +592,7 @@ async fn a_repair_by_a_clock_that_is_ahead_does_not_make_a_later_row_count_as_pu
     let ahead = &nodes[0];
     let damaged = &nodes[1];
     let true_us = 1_000;
-    ahead.service.cluster.note_clock_bound(damaged.commits.store_identity().store, true_us);
+    ahead.cluster.note_clock_bound(damaged.commits.store_identity().store, true_us);
     let outcome = ahead.run_session(damaged, Mode::Repair).await;
     ahead.service.note(&ahead.share(damaged), &outcome);
     damaged.stamp([1], true_us + 1).await;
@@ -608,11 +604,11 @@ async fn a_repair_by_a_clock_that_is_ahead_does_not_make_a_later_row_count_as_pu
 
 /// Registers a node's current store id in the metadata of all nodes.
 fn register(nodes: &[Node], node: &Node) {
-    let mut value = node.service.cluster.snapshot().unwrap().value.clone();
+    let mut value = node.cluster.snapshot().unwrap().value.clone();
     value.epoch += 1;
     let member = value.members.iter_mut().find(|member| member.host == node.host).unwrap();
     member.store = node.commits.store_identity().store;
     for node in nodes {
-        node.service.cluster.install(Snapshot::new(value.clone()).unwrap());
+        node.cluster.install(Snapshot::new(value.clone()).unwrap());
     }
 }

@@ -95,11 +95,11 @@ impl AntiEntropy {
     /// Continues the journal of the last run. Call it after the metadata on disk has been loaded.
     /// `first_sequence` is that of [`OpenStore`](crate::store::OpenStore).
     pub fn resume(&self, first_sequence: u64) {
-        if let Some(snapshot) = self.cluster.snapshot() {
+        if let Some(snapshot) = self.node.cluster.snapshot() {
             self.restore_trust(&snapshot, first_sequence);
         }
         let position = self.collect_changes();
-        let engine = self.replica.engine().as_ref();
+        let engine = self.node.replica.engine().as_ref();
         self.trust.state.lock().occupied = occupied_tables(engine).ok().map(|it| (it, position));
         self.follow();
     }
@@ -114,7 +114,7 @@ impl AntiEntropy {
     pub(super) fn collect_changes(&self) -> Position {
         let uptime = self.uptime();
         let mut state = self.trust.state.lock();
-        let (end, hashes) = self.replica.commits().journal().take();
+        let (end, hashes) = self.node.replica.commits().journal().take();
         state.known.extend(&hashes, uptime);
         state.journal.extend_to(end);
         state.journal.end()
@@ -122,7 +122,7 @@ impl AntiEntropy {
 
     /// Like [`Self::collect_changes`], but the position also follows every readable change.
     pub(super) async fn collect_all_changes(&self) -> Position {
-        self.replica.commits().journal().wait_for_open().await;
+        self.node.replica.commits().journal().wait_for_open().await;
         self.collect_changes()
     }
 
@@ -142,23 +142,23 @@ impl AntiEntropy {
 
     /// Whether this many changes take over a quarter of the journal's limit.
     pub(super) fn fills_quarter(&self, count: u64) -> bool {
-        let bytes = count * self.replica.commits().journal().bytes_per_change();
+        let bytes = count * self.node.replica.commits().journal().bytes_per_change();
         bytes > self.trust.limit_bytes.load(Ordering::Relaxed) / 4
     }
 
     /// Keeps the journal current, and drops abandoned trees. Runs until the task is dropped.
     pub(super) async fn keep_collecting(&self) {
-        let mut epochs = self.cluster.watch_epoch();
+        let mut epochs = self.node.cluster.watch_epoch();
         loop {
             tokio::select! {
                 biased;
                 Ok(()) = epochs.changed() => {}
-                () = self.replica.commits().journal().filled() => {}
+                () = self.node.replica.commits().journal().filled() => {}
                 () = tokio::time::sleep(COLLECT_PAUSE) => {}
             }
             self.follow();
             self.collect_changes();
-            self.trees.expire(self.clock.now());
+            self.trees.expire(self.node.clock.now());
             self.trust.grown.send_replace(());
         }
     }
@@ -167,7 +167,7 @@ impl AntiEntropy {
     pub(super) fn follow(&self) -> Option<Arc<Snapshot>> {
         let mut state = self.trust.state.lock();
         let end = state.journal.end();
-        let now = self.cluster.snapshot();
+        let now = self.node.cluster.snapshot();
         // A node stores no rows of a table that its metadata does not have yet.
         let since = state.occupied.as_mut().map(|(_, position)| std::mem::replace(position, end));
         let now = now?;
@@ -187,7 +187,7 @@ impl AntiEntropy {
             let wait = now.shortest_wait(self.options.age_max * 2);
             state.known.set_lifetime(HASH_LIFETIME.max(self.options.interval * 4).min(wait / 4));
             state.acknowledged.retain(|host, _| now.member(*host).is_some());
-            since.inspect(|since| state.trust_new_tables(&now, self.cluster.me(), *since));
+            since.inspect(|since| state.trust_new_tables(&now, self.node.cluster.me(), *since));
         }
         Some(now)
     }
@@ -213,7 +213,7 @@ impl AntiEntropy {
         since: Position,
     ) {
         if !self.journal(|journal| journal.untrusted(peer, spans)).is_empty() {
-            self.trust.state.lock().acknowledged.insert(peer, self.clock.now());
+            self.trust.state.lock().acknowledged.insert(peer, self.node.clock.now());
             self.trust(peer, store, spans, since);
         }
     }

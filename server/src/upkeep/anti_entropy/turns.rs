@@ -43,7 +43,7 @@ struct Senders {
 impl AntiEntropy {
     /// Handles a peer's request, and returns whether it is granted.
     pub fn grant_turn(&self, from: HostId, request: TurnRequest) -> bool {
-        self.turns.0.lock().grant(from, request, self.clock.now())
+        self.turns.0.lock().grant(from, request, self.node.clock.now())
     }
 
     /// Runs a batch of the backlog for `peer`. Returns `None` if the turn has not come by `until`.
@@ -54,7 +54,7 @@ impl AntiEntropy {
         batch: impl Future<Output = T>,
     ) -> Option<T> {
         while !self.ask_turn(peer, TurnRequest::Backlog).await {
-            if self.clock.now() >= until {
+            if self.node.clock.now() >= until {
                 return None;
             }
             sleep(WAIT_PAUSE).await;
@@ -82,10 +82,10 @@ impl AntiEntropy {
 
     /// Returns `false` only if the peer has responded that this node must wait.
     pub(in crate::upkeep) async fn ask_turn(&self, peer: HostId, request: TurnRequest) -> bool {
-        let Some(snapshot) = self.cluster.snapshot() else { return true };
+        let Some(snapshot) = self.node.cluster.snapshot() else { return true };
         let call = Call::postcard(PeerRequest::Turn(request), &(), PeerAnswer::Applied);
         let call = call.on(Class::Control).at_epoch(0);
-        self.peers.call_live(&snapshot, peer, &call, RENEW_PAUSE).await.unwrap_or(true)
+        self.node.peers.call_live(&snapshot, peer, &call, RENEW_PAUSE).await.unwrap_or(true)
     }
 }
 

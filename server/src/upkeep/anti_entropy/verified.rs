@@ -80,9 +80,9 @@ impl VerifiedRound {
 impl AntiEntropy {
     /// Returns what this node knows about each peer with which it shares ring partitions.
     pub fn completeness(&self) -> CompletenessByPeer {
-        let Some(snapshot) = self.cluster.snapshot() else { return BTreeMap::new() };
-        let peers = placement_epochs(&snapshot, self.cluster.me());
-        let store = self.replica.store_identity().store;
+        let Some(snapshot) = self.node.cluster.snapshot() else { return BTreeMap::new() };
+        let peers = placement_epochs(&snapshot, self.node.cluster.me());
+        let store = self.node.replica.store_identity().store;
         let state = self.verified.0.lock();
         let of_peer = |(peer, placed): (HostId, u64)| {
             let is_valid = |round: &&VerifiedRound| {
@@ -100,7 +100,7 @@ impl AntiEntropy {
     /// Returns the seconds for which each peer may have lacked writes of this node. They are counted
     /// from this node's start if no round is known to be complete.
     pub fn unverified_seconds(&self) -> BTreeMap<HostId, f64> {
-        let now_us = self.clock.wall_us();
+        let now_us = self.node.clock.wall_us();
         let uptime = self.uptime();
         let since = |at_us: i64| {
             std::time::Duration::from_micros(now_us.saturating_sub(at_us).max(0).unsigned_abs())
@@ -112,7 +112,7 @@ impl AntiEntropy {
     /// Records a peer's report that this node has everything that the peer had at `at_us`, in the
     /// ring partitions that they shared in a metadata epoch.
     pub(super) fn note_received(&self, snapshot: &Snapshot, peer: HostId, at_us: i64, epoch: u64) {
-        let me = self.cluster.me();
+        let me = self.node.cluster.me();
         let now = self.round_start();
         if placement_epochs(snapshot, me).get(&peer).is_none_or(|placed| *placed > epoch) {
             return;
@@ -126,7 +126,10 @@ impl AntiEntropy {
 
     /// Returns the current time and store.
     pub(super) fn round_start(&self) -> RoundStart {
-        RoundStart { wall_us: self.clock.wall_us(), store: self.replica.store_identity().store }
+        RoundStart {
+            wall_us: self.node.clock.wall_us(),
+            store: self.node.replica.store_identity().store,
+        }
     }
 
     /// Starts to track a requested round. Only one runs at a time.
@@ -146,7 +149,7 @@ impl AntiEntropy {
         peers: &[HostId],
     ) {
         // A peer without shared tables got no request, so it may know tables that this node lacks.
-        let sharing = placement_epochs(snapshot, self.cluster.me());
+        let sharing = placement_epochs(snapshot, self.node.cluster.me());
         let mut state = self.verified.0.lock();
         let State { sent, received, unsent, unreceived } = &mut *state;
         for (rounds, gaps) in [(sent, &*unsent), (received, &*unreceived)] {

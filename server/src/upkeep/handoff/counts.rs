@@ -18,33 +18,33 @@ impl HandOff {
     pub(super) async fn keep_recounting(&self) {
         let pacer = Pacer::one_in(RECOUNT_DIVISOR);
         loop {
-            let begun = self.clock.now();
+            let begun = self.node.clock.now();
             for host in self.targets().hosts() {
                 let piece = move |replica: &Replica| {
                     replica.commits().hints().recount_piece(replica.engine().as_ref(), host)
                 };
                 // Delivery reports hints that cannot be read.
                 while self.targets().needs_recount(host)
-                    && self.replica.read_in_pool(piece).await == Ok(true)
+                    && self.node.replica.read_in_pool(piece).await == Ok(true)
                 {}
             }
-            pacer.rest(begun, self.clock.now()).await;
+            pacer.rest(begun, self.node.clock.now()).await;
             sleep(PAUSE).await;
         }
     }
 
     /// Measures the stand-in rows at the start, and whenever liveness has changed.
     pub(super) async fn keep_measuring(&self) {
-        let (mut liveness, mut is_due) = (self.cluster.watch_liveness(), true);
+        let (mut liveness, mut is_due) = (self.node.cluster.watch_liveness(), true);
         loop {
             if self.targets().hosts().is_empty() {
-                self.replica.stand_in_quota().set(0);
+                self.node.replica.stand_in_quota().set(0);
                 is_due = false;
             } else if is_due
-                && let Some(snapshot) = self.cluster.snapshot()
+                && let Some(snapshot) = self.node.cluster.snapshot()
                 && let Ok(bytes) = self.held_bytes(&snapshot).await
             {
-                self.replica.stand_in_quota().set(bytes);
+                self.node.replica.stand_in_quota().set(bytes);
                 is_due = false;
             }
             is_due |= timeout(PAUSE, liveness.changed()).await.is_ok();
@@ -53,10 +53,10 @@ impl HandOff {
 
     /// Returns the size of the rows that this node holds as a stand-in, in bytes.
     async fn held_bytes(&self, snapshot: &Arc<Snapshot>) -> Result<u64, EngineError> {
-        let (me, mut rest, mut total) = (self.cluster.me(), Some(KeyRange::all()), 0);
+        let (me, mut rest, mut total) = (self.node.cluster.me(), Some(KeyRange::all()), 0);
         while let Some(range) = rest {
             let snapshot = Arc::clone(snapshot);
-            let piece = self.replica.read_in_pool(move |replica| {
+            let piece = self.node.replica.read_in_pool(move |replica| {
                 let engine = replica.engine().as_ref();
                 let (hints, rest) = batch::list(engine, &range)?;
                 // Most hints are for a node's own rows, and there can be a billion of them.

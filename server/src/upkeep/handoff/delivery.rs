@@ -35,6 +35,7 @@ use crate::peer::{Call, PeerRequest, TurnRequest};
 use crate::replica::DeliveredHint;
 use crate::store::engine::{EngineError, Family};
 use crate::store::hint_targets::hints_of;
+use crate::upkeep::JobContext;
 
 /// The timeout for a receiver to acknowledge a message.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
@@ -104,12 +105,12 @@ impl Deliveries {
 
     /// Runs one pass, and returns `host` when the next one may start.
     pub(super) async fn deliver_to(&self, service: &HandOff, host: HostId) -> HostId {
-        let (targets, mut liveness) = (service.targets(), service.cluster.watch_liveness());
+        let (targets, mut liveness) = (service.targets(), service.node.cluster.watch_liveness());
         let (last, pacer) = (targets.last(host), Pacer::new(service.rate, Duration::ZERO));
-        let mut epochs = service.cluster.watch_epoch();
+        let mut epochs = service.node.cluster.watch_epoch();
         liveness.mark_unchanged();
         epochs.mark_unchanged();
-        service.progress.begin(host, service.clock.now());
+        service.progress.begin(host, service.node.clock.now());
         let delivery = Delivery { service, shared: self, host, pacer, large: Mutex::default() };
         let mut passed = hints_of(host);
         self.passes.fetch_add(1, Ordering::Relaxed);
@@ -122,7 +123,7 @@ impl Deliveries {
         if self.uncompacted.fetch_add(deleted, Ordering::Relaxed) + deleted > COMPACTED_MIN {
             self.uncompacted.store(0, Ordering::Relaxed);
             let range = if is_stuck { passed } else { hints_of(host) };
-            service.replica.garbage().add_emptied(Family::Hints, range);
+            service.node.replica.garbage().add_emptied(Family::Hints, range);
         }
         if is_stuck {
             service.progress.note(host, 0, 0, true);
@@ -130,7 +131,7 @@ impl Deliveries {
         } else if deleted == examined {
             targets.clear(host, last);
         } else {
-            plant!(service.faults, OverlookLateHints, {
+            plant!(service.node.faults, OverlookLateHints, {
                 if delivered == examined {
                     targets.clear(host, targets.last(host));
                     return host;
@@ -191,7 +192,8 @@ impl Delivery<'_> {
                     *passed = hints_of(self.host).before(first);
                     if all.deleted >= compacted + UNCOMPACTED_MAX {
                         compacted = all.deleted;
-                        self.service.replica.garbage().add_emptied(Family::Hints, passed.clone());
+                        let garbage = self.service.node.replica.garbage();
+                        garbage.add_emptied(Family::Hints, passed.clone());
                     }
                     running.push(self.deliver_chunk(chunk));
                 }
@@ -208,7 +210,7 @@ impl Delivery<'_> {
         &self,
         rest: Option<KeyRange>,
     ) -> Result<Option<(Chunk, Option<KeyRange>)>, EngineError> {
-        let (Some(rest), replica) = (rest, &self.service.replica) else { return Ok(None) };
+        let (Some(rest), replica) = (rest, &self.service.node.replica) else { return Ok(None) };
         replica.read_in_pool(move |it| batch::list(it.engine().as_ref(), &rest).map(Some)).await
     }
 
@@ -216,7 +218,7 @@ impl Delivery<'_> {
         let (mut all, mut takes_large) = (Outcome::default(), false);
         while all.examined < chunk.len() && !all.is_stuck {
             let _large = if takes_large { Some(self.large.lock().await) } else { None };
-            self.pacer.wait(self.service.clock.now()).await;
+            self.pacer.wait(self.service.node.clock.now()).await;
             let _permit = self.shared.batches.acquire().await;
             let outcome = self.deliver_batch(chunk[all.examined..].to_vec(), takes_large).await?;
             takes_large = outcome.examined == 0;
@@ -227,7 +229,9 @@ impl Delivery<'_> {
 
     /// Sends the rows of the first `hints`, and deletes the hints of those that arrived.
     async fn deliver_batch(&self, hints: Chunk, takes_large: bool) -> Result<Outcome, EngineError> {
-        let (HandOff { cluster, replica, clock, progress, .. }, host) = (self.service, self.host);
+        let JobContext { cluster, replica, clock, .. } = &self.service.node;
+        let progress = &self.service.progress;
+        let host = self.host;
         // Reload the metadata: a delivery can take hours, and tables may change meanwhile.
         let Some(snapshot) = cluster.snapshot() else { return Ok(Outcome::stuck()) };
         let (begun, created_us) = (clock.now(), clock.wall_us());
@@ -261,7 +265,8 @@ impl Delivery<'_> {
         hints: Chunk,
         takes_large: bool,
     ) -> Result<(Batch, Messages), EngineError> {
-        let HandOff { cluster, replica, peers, anti_entropy, .. } = self.service;
+        let JobContext { cluster, replica, peers, .. } = &self.service.node;
+        let anti_entropy = &self.service.anti_entropy;
         let heirs = self.service.is_leaving(&snapshot).then(|| cluster.alive());
         let (me, host, row_bytes_max) = (cluster.me(), self.host, peers.pool.row_bytes_max());
         let anti_entropy = Arc::clone(anti_entropy);
@@ -277,7 +282,7 @@ impl Delivery<'_> {
 
     /// Returns the receivers that have acknowledged all their messages.
     async fn send(&self, snapshot: &Snapshot, all: Messages, created_us: i64) -> Vec<Receiver> {
-        let HandOff { peers, faults, .. } = self.service;
+        let JobContext { peers, faults, .. } = &self.service.node;
         plant!(faults, LeaveUndelivered, {
             if self.service.is_leaving(snapshot) {
                 return all.into_keys().collect();
@@ -302,7 +307,7 @@ impl Delivery<'_> {
 
     /// Returns the number of deleted hints, or `None` if the store refused.
     async fn delete(&self, snapshot: &Snapshot, mut hints: Vec<DeliveredHint>) -> Option<usize> {
-        let HandOff { cluster, replica, .. } = self.service;
+        let JobContext { cluster, replica, .. } = &self.service.node;
         if hints.is_empty() {
             return Some(0);
         }

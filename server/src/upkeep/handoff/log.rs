@@ -6,7 +6,6 @@
 //! logged in one [`WINDOW`]. An overloaded replica can cause a short handoff every second.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -14,16 +13,15 @@ use ring::HostId;
 use schema::Snapshot;
 use tokio::time::Instant;
 
-use crate::clock::Clock;
-use crate::cluster::{Cluster, EventKind};
+use crate::cluster::EventKind;
+use crate::upkeep::JobContext;
 
 const LOGGED_MAX: u32 = 10;
 const WINDOW: Duration = Duration::from_mins(10);
 
 /// The state of the log, by target.
 pub(super) struct HandOffLog {
-    cluster: Arc<Cluster>,
-    clock: Arc<dyn Clock>,
+    node: JobContext,
     targets: Mutex<BTreeMap<HostId, TargetLog>>,
 }
 
@@ -48,8 +46,8 @@ struct Running {
 }
 
 impl HandOffLog {
-    pub(super) fn new(cluster: Arc<Cluster>, clock: Arc<dyn Clock>) -> Self {
-        Self { cluster, clock, targets: Mutex::default() }
+    pub(super) fn new(node: JobContext) -> Self {
+        Self { node, targets: Mutex::default() }
     }
 
     /// Records a delivery attempt, which starts a handoff unless one is running.
@@ -118,12 +116,12 @@ impl HandOffLog {
 
     /// Records an event about a target. The description ends with this node as the sender.
     fn note_event(&self, target: &str, description: &str) {
-        let snapshot = self.cluster.snapshot();
-        let Some(me) = snapshot.as_ref().and_then(|it| it.member(self.cluster.me())) else {
+        let snapshot = self.node.cluster.snapshot();
+        let Some(me) = snapshot.as_ref().and_then(|it| it.member(self.node.cluster.me())) else {
             return;
         };
         let text = (target.to_owned(), format!("{description} from {}", me.internode));
-        self.cluster.note_event(self.clock.wall_us(), EventKind::Handoff, text, None);
+        self.node.cluster.note_event(self.node.clock.wall_us(), EventKind::Handoff, text, None);
     }
 }
 

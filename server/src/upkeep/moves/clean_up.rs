@@ -43,17 +43,17 @@ impl Moves {
     }
 
     fn serves_clients(&self, snapshot: &Snapshot) -> bool {
-        !snapshot.value.is_free(self.cluster.me())
+        !snapshot.value.is_free(self.node.cluster.me())
     }
 
     /// Lists the unowned ring partitions that have rows, for each table.
     async fn unowned<'a>(&self, snapshot: &'a Snapshot) -> Vec<UnownedPartition<'a>> {
-        let (alive, ring) = (self.cluster.alive(), snapshot.ring.partitions());
+        let (alive, ring) = (self.node.cluster.alive(), snapshot.ring.partitions());
         let mut foreign: BTreeMap<&String, Vec<PartitionId>> = BTreeMap::new();
         for (keyspace, partition) in self.inputs(snapshot, &alive).foreign() {
             foreign.entry(keyspace).or_default().push(partition);
         }
-        let (engine, mut unowned) = (self.replica.engine().as_ref(), Vec::new());
+        let (engine, mut unowned) = (self.node.replica.engine().as_ref(), Vec::new());
         for (keyspace, partitions) in foreign {
             let entry = &snapshot.keyspaces[keyspace];
             for table in entry.tables.values() {
@@ -86,17 +86,17 @@ impl Moves {
         let UnownedPartition { table, partition, owners } = foreign;
         let table_epoch = table.table_epoch();
         let tokens = snapshot.ring.partitions().tokens_of(partition);
-        if !self.replica.has_rows(table_epoch, &tokens)? {
+        if !self.node.replica.has_rows(table_epoch, &tokens)? {
             return Ok(());
         }
         let span = span_of(table_epoch, &tokens);
         let mut rest = Some(table_epoch.range_of_tokens(&tokens));
-        if let Some(count) = self.replica.count_rows(span.clone()).await?
+        if let Some(count) = self.node.replica.count_rows(span.clone()).await?
             && let Some(removal) =
-                self.replica.prepare_range_cleanup(table_epoch, &tokens, count, owners)?
+                self.node.replica.prepare_range_cleanup(table_epoch, &tokens, count, owners)?
         {
             let _removing = self.hand_over(foreign).await?;
-            if self.replica.delete_unowned_range(removal, count).await? {
+            if self.node.replica.delete_unowned_range(removal, count).await? {
                 tracing::debug!(count, "cleanup removed unowned rows");
                 rest = None;
             }
@@ -115,11 +115,11 @@ impl Moves {
         foreign: UnownedPartition<'_>,
         range: &KeyRange,
     ) -> Result<Option<KeyRange>> {
-        let (rows, behind) = self.replica.next_unowned_rows(range, foreign.owners).await?;
+        let (rows, behind) = self.node.replica.next_unowned_rows(range, foreign.owners).await?;
         if !rows.is_empty() {
             let _removing = self.hand_over(foreign).await?;
             let count =
-                self.replica.delete_unowned_rows(&rows, self.serves_clients(snapshot)).await?;
+                self.node.replica.delete_unowned_rows(&rows, self.serves_clients(snapshot)).await?;
             tracing::debug!(count, "cleanup removed unowned rows");
         }
         Ok(behind)
@@ -129,7 +129,7 @@ impl Moves {
     /// the returned guard.
     async fn hand_over(&self, foreign: UnownedPartition<'_>) -> Result<MutexGuard<'_, ()>> {
         let UnownedPartition { table, partition, owners } = foreign;
-        let alive = self.cluster.alive();
+        let alive = self.node.cluster.alive();
         let living: Vec<HostId> = owners.iter().copied().filter(|it| alive.contains(it)).collect();
         ensure!(!living.is_empty(), "no owner of the rows is live");
         let given = living.iter().map(async |peer| {

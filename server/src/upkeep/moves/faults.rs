@@ -32,7 +32,7 @@ impl Moves {
         partition: PartitionId,
         mut sources: Vec<Source>,
     ) -> Vec<Source> {
-        let faults = self.faults;
+        let faults = self.node.faults;
         let stays = || !inputs.is_new_to(partition);
         let metadata = &inputs.snapshot.value;
         // Leaving replicas come first in the list, and they stream in any case.

@@ -45,7 +45,7 @@ impl Moves {
     /// Hands over the entries that were logged until now. Returns the change that reports this
     /// node's departure, or `None` if some entries remain.
     pub(super) async fn hand_over_logs(&self) -> Option<MetadataChange> {
-        let (snapshot, host) = (self.snapshot()?, self.cluster.me());
+        let (snapshot, host) = (self.snapshot()?, self.node.cluster.me());
         let (logs, store) = (&snapshot.value.change_logs, snapshot.member(host)?.store);
         if logs.is_empty() {
             return Some(MetadataChange::Left { host });
@@ -55,7 +55,7 @@ impl Moves {
             *handed = HandedLogs { store: Some(store), ..HandedLogs::default() };
         }
         for log in logs.iter() {
-            plant!(self.faults, NoLogHandover, continue);
+            plant!(self.node.faults, NoLogHandover, continue);
             self.hand_over_log(log, store, &mut handed).await?;
         }
         let lost = LostEntries::new(handed.logs.iter().map(|(log, it)| (*log, it.lost)));
@@ -68,9 +68,9 @@ impl Moves {
         store: StoreId,
         HandedLogs { logs, turn, .. }: &mut HandedLogs,
     ) -> Option<()> {
-        let head = || self.replica.commits().logs().head(LocalLogId::new(log.id, store));
+        let head = || self.node.replica.commits().logs().head(LocalLogId::new(log.id, store));
         let (progress, last) = (logs.entry(log.id).or_default(), head().last);
-        let usual_bytes = MESSAGE_BYTES.min(self.peers.pool.row_bytes_max());
+        let usual_bytes = MESSAGE_BYTES.min(self.node.peers.pool.row_bytes_max());
         let mut bytes_max = usual_bytes;
         while progress.number < last {
             let query = LogQuery {
@@ -84,7 +84,7 @@ impl Moves {
                 now_us: 0,
                 place: None,
             };
-            match self.replica.read_log(query).await.ok()? {
+            match self.node.replica.read_log(query).await.ok()? {
                 LogAnswer::Page { page, next_bytes, .. }
                     if page.entries.is_empty() && page.has_more =>
                 {
@@ -93,7 +93,7 @@ impl Moves {
                 LogAnswer::Page { page, .. } => {
                     let handed = HandedEntries { log: log.id, store, entries: page.entries };
                     let body = encode(&handed);
-                    if self.peers.pool.can_send(&Body::from_iter([body.clone()])) {
+                    if self.node.peers.pool.can_send(&Body::from_iter([body.clone()])) {
                         *turn += 1;
                         self.streaming.pace(body.len() * usize::from(log.copies)).await;
                         self.send_entries(body, log.copies.into(), *turn).await?;
@@ -115,7 +115,7 @@ impl Moves {
     /// Sends entries until `copies` members have stored them.
     async fn send_entries(&self, body: Bytes, copies: usize, turn: usize) -> Option<()> {
         let snapshot =
-            self.snapshot().filter(|it| it.value.leaving.contains_key(&self.cluster.me()))?;
+            self.snapshot().filter(|it| it.value.leaving.contains_key(&self.node.cluster.me()))?;
         let mut heirs = self.heirs(&snapshot, turn).into_iter();
         let call = Call::applied(PeerRequest::InheritChanges, body).at_epoch(snapshot.epoch());
         let mut missing = copies;
@@ -125,7 +125,8 @@ impl Moves {
                 tracing::debug!("cannot leave yet: too few members have taken the change log");
                 return None;
             }
-            let sends = next.into_iter().map(|member| self.peers.call(member, &call, ANSWER_MAX));
+            let sends =
+                next.into_iter().map(|member| self.node.peers.call(member, &call, ANSWER_MAX));
             missing -= join_all(sends).await.into_iter().flatten().count();
         }
         Some(())
@@ -133,8 +134,8 @@ impl Moves {
 
     /// The live members that stay. Those that own ring partitions in this data center come first.
     fn heirs<'a>(&self, snapshot: &'a Snapshot, turn: usize) -> Vec<&'a Member> {
-        let (value, alive) = (&snapshot.value, self.cluster.alive());
-        let here = value.member(self.cluster.me()).map(|me| &me.datacenter);
+        let (value, alive) = (&snapshot.value, self.node.cluster.alive());
+        let here = value.member(self.node.cluster.me()).map(|me| &me.datacenter);
         let is_heir =
             |it: &&Member| alive.contains(&it.host) && !value.leaving.contains_key(&it.host);
         let mut heirs: Vec<_> = value.members.iter().filter(is_heir).collect();

@@ -63,10 +63,12 @@ impl Moves {
     /// The other nodes then omit it from `system.peers`. A driver that reads that table closes its
     /// connections at once, and would send the writes that were in flight a second time.
     pub(super) async fn keep_dismissing_clients(&self) {
-        let (me, mut epochs) = (self.cluster.me(), self.cluster.watch_epoch());
+        let (me, mut epochs) = (self.node.cluster.me(), self.node.cluster.watch_epoch());
         let mut was_hidden = false;
         loop {
-            if let Some(snapshot) = self.cluster.snapshot().filter(|it| it.member(me).is_some()) {
+            if let Some(snapshot) =
+                self.node.cluster.snapshot().filter(|it| it.member(me).is_some())
+            {
                 let is_hidden = is_hidden_from_clients(&snapshot, me);
                 if is_hidden {
                     self.clients.dismiss().await;
@@ -81,14 +83,14 @@ impl Moves {
 
     /// Proposes that this node has left, if the other nodes have all its data.
     pub(super) async fn leave(&self, snapshot: &Snapshot) {
-        let (me, now) = (self.cluster.me(), self.clock.now());
+        let (me, now) = (self.node.cluster.me(), self.node.clock.now());
         if snapshot.value.leaving.get(&me) != Some(&Leaving::Decommissioning) {
             return;
         }
-        let alive = self.cluster.alive();
+        let alive = self.node.cluster.alive();
         let inputs = self.inputs(snapshot, &alive);
         let is_free = snapshot.value.is_free(me);
-        let is_dead = |host: HostId| self.cluster.down_for(host, now) >= DEAD_MAX;
+        let is_dead = |host: HostId| self.node.cluster.down_for(host, now) >= DEAD_MAX;
         let is_held_up = is_free || inputs.waits_for_dead(is_dead);
         self.gone.is_held_up.store(is_held_up, Ordering::Relaxed);
         if !is_held_up || !(is_free || inputs.is_spare()) {
@@ -107,11 +109,11 @@ impl Moves {
             if self.propose(left).await && self.is_out().await {
                 return;
             }
-            if !self.cluster.snapshot().is_some_and(|now| is_hidden_from_clients(&now, me)) {
+            if !self.node.cluster.snapshot().is_some_and(|now| is_hidden_from_clients(&now, me)) {
                 self.clients.admit();
             }
         }
-        if let Err(error) = self.replica.set_accepting_writes(true).await {
+        if let Err(error) = self.node.replica.set_accepting_writes(true).await {
             tracing::warn!(%error, "could not resume accepting writes after failing to leave");
         }
     }
@@ -119,9 +121,9 @@ impl Moves {
     /// Waits for the metadata to show that this node has left. Returns `false` on a timeout or if
     /// the decommission was cancelled.
     async fn is_out(&self) -> bool {
-        let (me, until) = (self.cluster.me(), self.clock.now() + CLOSED_MAX);
-        while self.clock.now() < until {
-            let now = self.cluster.snapshot();
+        let (me, until) = (self.node.cluster.me(), self.node.clock.now() + CLOSED_MAX);
+        while self.node.clock.now() < until {
+            let now = self.node.cluster.snapshot();
             match now.as_ref().map(|now| (now.member(me), now.value.leaving.get(&me))) {
                 Some((Some(_), Some(Leaving::Decommissioning))) => sleep(LOOK_EVERY).await,
                 Some((Some(_), None)) => return false,
@@ -133,12 +135,12 @@ impl Moves {
 
     /// Stops accepting writes and hands off all remaining data. Returns whether that succeeded.
     pub(super) async fn has_given_all(&self, snapshot: &Snapshot) -> bool {
-        if self.replica.set_accepting_writes(false).await.is_err() {
+        if self.node.replica.set_accepting_writes(false).await.is_err() {
             return false;
         }
-        let until = self.clock.now() + CLOSED_MAX;
+        let until = self.node.clock.now() + CLOSED_MAX;
         while !self.keeps_nothing() {
-            if self.clock.now() >= until {
+            if self.node.clock.now() >= until {
                 tracing::debug!("this node cannot leave yet: it has pending hints or batches");
                 return false;
             }
@@ -149,12 +151,13 @@ impl Moves {
 
     /// Returns whether this node has no hints and an empty batch log.
     fn keeps_nothing(&self) -> bool {
-        self.replica.commits().hints().hosts().is_empty() && self.replica.batch_log().is_empty()
+        self.node.replica.commits().hints().hosts().is_empty()
+            && self.node.replica.batch_log().is_empty()
     }
 
     /// Sends the other live replicas of this node's ring partitions the rows that they lack.
     async fn give_held(&self, snapshot: &Snapshot) -> bool {
-        let alive = self.cluster.alive();
+        let alive = self.node.cluster.alive();
         let mut given: BTreeMap<(&str, HostId), Vec<u16>> = BTreeMap::new();
         for (keyspace, partition, others) in self.inputs(snapshot, &alive).held() {
             for peer in others.filter(|host| alive.contains(host)) {

@@ -4,21 +4,19 @@
 //! that log. So a log is trimmed in large steps: an eighth of the size, or a 24th of the age.
 
 use std::collections::VecDeque;
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures::TryFutureExt as _;
 use futures::future::try_join_all;
 use tokio::time::Instant;
 
-use crate::clock::Clock;
-use crate::cluster::Cluster;
 use crate::config::CdcConfig;
 use crate::counter::Counter;
 use crate::durations::micros;
-use crate::replica::{Replica, TrimPoint};
+use crate::replica::TrimPoint;
 use crate::store::change_log::{LocalLogId, LocalLogs, LogHead};
 use crate::store::engine::EngineError;
+use crate::upkeep::JobContext;
 use crate::upkeep::steady_time::SteadyTime;
 
 /// The interval between checks of the size.
@@ -38,12 +36,8 @@ const TOGETHER: usize = 256;
 
 /// The retention job.
 pub struct LogRetention {
-    /// The metadata that says which logs have ended.
-    pub cluster: Arc<Cluster>,
-    /// The local replica.
-    pub replica: Arc<Replica>,
-    /// The clock.
-    pub clock: Arc<dyn Clock>,
+    /// The shared parts of this node.
+    pub node: JobContext,
     /// The limits.
     pub limits: CdcConfig,
 }
@@ -76,7 +70,7 @@ impl FutureNumbers {
 impl LogRetention {
     /// Runs until the task is dropped.
     pub async fn run(self) {
-        let clock = &self.clock;
+        let clock = &self.node.clock;
         let retention = self.limits.retention;
         let retention_us = micros(retention);
         let mut time = SteadyTime::new(clock.as_ref());
@@ -85,11 +79,12 @@ impl LogRetention {
         let mut future = FutureNumbers::default();
         loop {
             tokio::time::sleep(PAUSE).await;
-            let now_us = self.cluster.witnessed_us(time.advance(clock.as_ref()));
+            let now_us = self.node.cluster.witnessed_us(time.advance(clock.as_ref()));
             let now_us = now_us.and_then(|it| u64::try_from(it).ok()).unwrap_or(0);
             let is_due = clock.now() >= expires_at;
             let expired_us = is_due.then(|| {
-                let ahead = future.advance(self.replica.commits().logs(), clock.now(), retention);
+                let ahead =
+                    future.advance(self.node.replica.commits().logs(), clock.now(), retention);
                 now_us.saturating_sub(retention_us).max(ahead)
             });
             match self.round(expired_us, &mut halves_at).await {
@@ -101,8 +96,8 @@ impl LogRetention {
     }
 
     async fn round(&self, expired_us: Option<u64>, halves_at: &mut Instant) -> anyhow::Result<()> {
-        let replica = &self.replica;
-        let counters = self.replica.counters();
+        let replica = &self.node.replica;
+        let counters = self.node.replica.counters();
         let logs = replica.commits().logs();
         self.remove_ended().await?;
         if let Some(expired_us) = expired_us {
@@ -113,9 +108,9 @@ impl LogRetention {
         let sizes: Vec<u64> = all.iter().map(|(_, head)| head.bytes()).collect();
         let bytes = sizes.iter().sum::<u64>();
         let bytes_max = self.limits.bytes_max.bytes();
-        let may_halve = bytes > FULL_DISK_BYTES && self.clock.now() >= *halves_at;
+        let may_halve = bytes > FULL_DISK_BYTES && self.node.clock.now() >= *halves_at;
         let wanted = if may_halve && replica.engine().room().is_err() {
-            *halves_at = self.clock.now() + FULL_DISK_PAUSE;
+            *halves_at = self.node.clock.now() + FULL_DISK_PAUSE;
             bytes.min(bytes_max) / 2
         } else if bytes > bytes_max {
             bytes_max - bytes_max / 8
@@ -130,18 +125,18 @@ impl LogRetention {
 
     /// Removes the logs of earlier store ids, and those that the metadata no longer has.
     async fn remove_ended(&self) -> anyhow::Result<()> {
-        let logs = self.replica.commits().logs();
+        let logs = self.node.replica.commits().logs();
         // The heads are read first, so the store id and the metadata are at least as new.
         let all = logs.all();
         let last = logs.last();
-        let store = self.replica.store_identity().store;
-        let Some(snapshot) = self.cluster.snapshot() else { return Ok(()) };
+        let store = self.node.replica.store_identity().store;
+        let Some(snapshot) = self.node.cluster.snapshot() else { return Ok(()) };
         for (id, head) in all {
             let is_current = id == LocalLogId::new(id.log, store)
                 && (id.log.since > snapshot.epoch()
                     || snapshot.value.change_logs.get(id.log).is_some());
             if !is_current && (head.bytes() > 0 || head.last < last) {
-                self.replica.trim_log(id, None).await?;
+                self.node.replica.trim_log(id, None).await?;
             }
         }
         Ok(())
@@ -158,7 +153,7 @@ impl LogRetention {
             let mut cuts = Vec::new();
             for &(id, head) in logs {
                 let Some((number, end)) = point((id, head))? else { continue };
-                cuts.push(self.replica.trim_log(id, Some((number, end))).map_ok(move |()| {
+                cuts.push(self.node.replica.trim_log(id, Some((number, end))).map_ok(move |()| {
                     removed.add(end.saturating_sub(head.start));
                 }));
             }

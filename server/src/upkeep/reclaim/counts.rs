@@ -14,12 +14,13 @@ use ring::PartitionId;
 use schema::{EpochState, Snapshot, TableId};
 use tokio::time::Instant;
 
-use super::schedule::{ReclaimerParts, interval_of};
+use super::schedule::interval_of;
 use crate::durations::signed_micros;
 use crate::replica::{expiry_rules, occupied_partitions};
 use crate::store::backlog::{CountedTable, CountedTables, TablePartition};
 use crate::store::commit::SaveBacklog;
 use crate::store::engine::Family;
+use crate::upkeep::JobContext;
 
 /// The shortest time between two saves of a place.
 pub(super) const SAVE_PAUSE: Duration = Duration::from_secs(30);
@@ -29,7 +30,9 @@ const SAVED_PLACES_MAX: usize = 1_024;
 
 /// The metadata that the counts reflect, and the progress of storing them.
 pub(super) struct Counts<'a> {
-    parts: &'a ReclaimerParts,
+    node: &'a JobContext,
+    /// `gc.age`.
+    age: Duration,
     epoch: Option<u64>,
     tables: Option<CountedTables>,
     are_tables_changed: bool,
@@ -40,12 +43,13 @@ pub(super) struct Counts<'a> {
 
 impl<'a> Counts<'a> {
     /// Continues with the counts of the last run, if they are those of this store.
-    pub(super) fn resume(parts: &'a ReclaimerParts) -> Self {
-        let ReclaimerParts { replica, clock, .. } = parts;
+    pub(super) fn resume(node: &'a JobContext, age: Duration) -> Self {
+        let JobContext { replica, clock, .. } = node;
         // Without the record, everything is scanned once.
         let tables = CountedTables::load(replica.engine().as_ref()).ok().flatten();
         Self {
-            parts,
+            node,
+            age,
             epoch: None,
             tables: tables.filter(|it| it.store == replica.store_identity().store),
             are_tables_changed: false,
@@ -56,7 +60,7 @@ impl<'a> Counts<'a> {
 
     /// Schedules a visit of the ring partitions whose garbage the commit loop has not counted.
     pub(super) async fn follow(&mut self) -> Option<Arc<Snapshot>> {
-        let ReclaimerParts { cluster, replica, clock, age, .. } = self.parts;
+        let JobContext { cluster, replica, clock, .. } = self.node;
         let backlog = replica.commits().backlog();
         let ring = cluster.snapshot()?.ring.partitions();
         backlog.start(ring, replica.engine().as_ref()).ok()?;
@@ -71,7 +75,7 @@ impl<'a> Counts<'a> {
             for table in entry.tables.values() {
                 let table_epoch = table.table_epoch();
                 let rules = expiry_rules(table);
-                let wait = snapshot.wait_of(table.id, *age);
+                let wait = snapshot.wait_of(table.id, self.age);
                 let id = (table.id.0, table.epoch);
                 let mut unknown = led.clone();
                 let mut delay =
@@ -122,8 +126,8 @@ impl<'a> Counts<'a> {
 
     /// Stores some of the counts that have changed. After a failure, the next call tries again.
     pub(super) async fn save(&mut self) {
-        let commits = self.parts.replica.commits();
-        let now = self.parts.clock.now();
+        let commits = self.node.replica.commits();
+        let now = self.node.clock.now();
         let SaveBacklog { places, tables } = &mut self.unsaved;
         if places.is_empty() && now >= self.save_at {
             (*places, self.save_at) = (commits.backlog().take_changed(), now + SAVE_PAUSE);
@@ -148,7 +152,7 @@ impl<'a> Counts<'a> {
 
     /// Whether a place may have work that was planned by its table's earlier wait.
     fn may_wait(&self, place: TablePartition) -> bool {
-        let outlooks = self.parts.replica.commits().backlog().outlooks();
+        let outlooks = self.node.replica.commits().backlog().outlooks();
         outlooks.get(&place).is_some_and(|it| {
             it.waiting > 0 || it.is_visited || it.is_blocked || it.scan_at_us.is_some()
         })

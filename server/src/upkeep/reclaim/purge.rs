@@ -39,15 +39,16 @@ use repair::tombstone::{CellConfirmation, ConfirmedPart, DeadRows, PurgeConfirma
 use ring::{HostId, PartitionId};
 use schema::{KeyRange, Snapshot, TableEpoch, TableId};
 
-use super::schedule::ReclaimerParts;
 use crate::durations::signed_micros;
 use crate::faults::plant;
+use crate::membership::witness::Witness;
 use crate::peer::{Call, PeerAnswer, PeerRequest, RowList, encode};
 use crate::replica::{CoveredRow, CoveredRows, Findings, GroupId, Survey};
 use crate::row_list::chunked;
 use crate::store::backlog::TablePartition;
 use crate::store::commit::CommitError;
 use crate::store::engine::EngineError;
+use crate::upkeep::JobContext;
 
 /// The timeout of a request.
 pub(super) const ANSWER_MAX: Duration = Duration::from_secs(30);
@@ -57,7 +58,10 @@ const REQUEST_MAX: (usize, usize) = (1_000, 1 << 20);
 
 /// The purging of a table's ring partition whose first replica is this node.
 pub(super) struct PurgeTask<'a> {
-    pub(super) parts: &'a ReclaimerParts,
+    pub(super) node: &'a JobContext,
+    pub(super) witness: &'a Witness,
+    /// `gc.age`.
+    pub(super) age: Duration,
     pub(super) snapshot: &'a Snapshot,
     pub(super) place: TablePartition,
     /// The other replicas.
@@ -119,7 +123,7 @@ impl PurgeTask<'_> {
         survey: &mut Survey,
     ) -> Result<(), Blocked> {
         let Findings { new, ripe, spent, new_parts, ripe_parts, mut covered, .. } = found;
-        let faults = self.parts.faults;
+        let faults = self.node.faults;
         plant!(faults, PurgeEarly, {
             let held = new.iter().map(|it| Held { rows: it.rows(), stretch: None }).collect();
             return self.purge(held).await;
@@ -130,7 +134,7 @@ impl PurgeTask<'_> {
         self.write_to_all(in_pieces(new_parts.iter().chain(&ripe_parts))).await?;
         // The second confirmation comes before any folding, which would hide the rows that fail it.
         let notes: Vec<_> = ripe_parts.iter().map(|(key, _)| (key.clone(), None)).collect();
-        self.parts.replica.note_confirmed(notes).await?;
+        self.node.replica.note_confirmed(notes).await?;
         let late = self.fold_everywhere(&ripe_parts, survey).await?;
         let confirmed = ripe_parts.into_iter().filter(|(key, _)| !late.contains(key));
         self.purge_parts(&confirmed.collect::<Vec<_>>()).await?;
@@ -147,13 +151,13 @@ impl PurgeTask<'_> {
 
         // These confirmations are spent, whether their rows are purged now or a replica differs.
         let mut notes: Vec<_> = spent.into_iter().map(|key| (key, None)).collect();
-        let since = self.parts.clock.wall_us().max(survey.now);
+        let since = self.node.clock.wall_us().max(survey.now);
         let waiting = confirmed + new_parts.len();
         let of_rows = new.iter().filter_map(|held| PurgeConfirmation::encode(held.rows, since));
         let of_part = |(key, cells)| (key, Some(CellConfirmation { cells, since }.encode().into()));
         notes.extend(of_rows.map(|(key, note)| (key, Some(note))));
         notes.extend(new_parts.into_iter().map(of_part));
-        self.parts.replica.note_confirmed(notes).await?;
+        self.node.replica.note_confirmed(notes).await?;
         survey.wait(since, waiting);
         Ok(())
     }
@@ -164,21 +168,21 @@ impl PurgeTask<'_> {
     /// wait before `now`, so it is dead by that clock too. This protects a row with no other
     /// replica, or whose replicas run a release that does not consult its clock.
     pub(super) async fn check_members(&self, now: i64) -> Result<(), Blocked> {
-        plant!(self.parts.faults, PurgeByTime, return Ok(()));
-        let wait = self.snapshot.wait_of(TableId(self.place.0.table), self.parts.age);
-        let refreshed = self.parts.witness.refresh(&self.parts.peers, self.snapshot, wait);
+        plant!(self.node.faults, PurgeByTime, return Ok(()));
+        let wait = self.snapshot.wait_of(TableId(self.place.0.table), self.age);
+        let refreshed = self.witness.refresh(&self.node.peers, self.snapshot, wait);
         refreshed.await.map_err(Blocked::By)?;
         self.check_no_hints().await?;
         let time_us = now.saturating_sub(signed_micros(wait / 2));
-        plant!(self.parts.faults, PurgeByOneClock, return Ok(()));
-        let is_witnessed = self.parts.has_witness(self.snapshot, time_us).await;
+        plant!(self.node.faults, PurgeByOneClock, return Ok(()));
+        let is_witnessed = self.node.has_witness(self.snapshot, time_us).await;
         if is_witnessed { Ok(()) } else { Err(Blocked::Unwitnessed) }
     }
 
     /// Checks that no member has hints for the ring partition, and hence no stand-in copies. Old
     /// proposals of conditional statements count as hints.
     async fn check_no_hints(&self) -> Result<(), Blocked> {
-        let ReclaimerParts { cluster, replica, clock, faults, .. } = self.parts;
+        let JobContext { cluster, replica, clock, faults, .. } = self.node;
         let me = cluster.me();
         let (table_epoch, partition) = self.place;
         let group = GroupId::new(table_epoch, partition.number());
@@ -208,7 +212,7 @@ impl PurgeTask<'_> {
     ) -> Result<(Vec<Held<'r>>, Vec<Held<'r>>), Blocked> {
         let mut all = Vec::new();
         for dead in new.iter().chain(ripe) {
-            let is_long = dead.rows().len() >= self.parts.replica.long_stretch_rows();
+            let is_long = dead.rows().len() >= self.node.replica.long_stretch_rows();
             all.push(Held { rows: dead.rows(), stretch: is_long.then(|| dead.stretch()) });
         }
         let mut missing = BTreeSet::new();
@@ -241,7 +245,7 @@ impl PurgeTask<'_> {
         body: Bytes,
         mut digests: Vec<Digest>,
     ) -> Result<Vec<Digest>, Blocked> {
-        plant!(self.parts.faults, PurgeByTime, return Ok(Vec::new()));
+        plant!(self.node.faults, PurgeByTime, return Ok(Vec::new()));
         let call = Call::new(request, body, PeerAnswer::Holding, read_digests);
         let asked = self.others.iter().map(|host| self.call(*host, &call));
         let theirs = try_join_all(asked).await?;
@@ -257,11 +261,11 @@ impl PurgeTask<'_> {
         survey: &mut Survey,
     ) -> Result<BTreeSet<Bytes>, Blocked> {
         let mut covering = BTreeSet::new();
-        plant!(self.parts.faults, PurgeCoveringRanges, return Ok(covering));
+        plant!(self.node.faults, PurgeCoveringRanges, return Ok(covering));
         let len = |(span, _): &(Span, i64)| span.start.len() + span.end.len();
         let deleted = parts.iter().flat_map(|(prefix, part)| deleted_spans(prefix, part));
         for spans in chunked(deleted, REQUEST_MAX, len) {
-            for host in [self.parts.cluster.me()].iter().chain(self.others) {
+            for host in [self.node.cluster.me()].iter().chain(self.others) {
                 let mut spans = spans.clone();
                 while let Some(start) = spans.first().map(|(span, _)| span.start.clone()) {
                     let CoveredRows { rows, rest } = self.covered_on(*host, &spans).await?;
@@ -290,9 +294,9 @@ impl PurgeTask<'_> {
         host: HostId,
         spans: &[(Span, i64)],
     ) -> Result<CoveredRows, Blocked> {
-        if host == self.parts.cluster.me() {
+        if host == self.node.cluster.me() {
             tokio::task::yield_now().await;
-            return self.parts.replica.covered_rows(spans)?.ok_or(Blocked::By(host));
+            return self.node.replica.covered_rows(spans)?.ok_or(Blocked::By(host));
         }
         let call = Call::postcard(PeerRequest::CoveredRows, &spans, PeerAnswer::Holding);
         self.call(host, &call).await
@@ -312,12 +316,12 @@ impl PurgeTask<'_> {
     /// Merges tombstones into the rows of all replicas.
     async fn write_to_all(&self, rows: Vec<(Bytes, Bytes)>) -> Result<(), Blocked> {
         for body in row_lists(rows) {
-            let created_us = self.parts.clock.wall_us();
+            let created_us = self.node.clock.wall_us();
             let request = PeerRequest::Apply { created_us, missed: Vec::new(), as_stand_in: false };
             let call =
                 Call::applied(request.with_cause(Cause::Upkeep, self.snapshot), body.clone());
             let sends = self.others.iter().map(|host| self.call(*host, &call));
-            let here = self.parts.replica.apply(
+            let here = self.node.replica.apply(
                 RowList::read(body.clone()).unwrap_or_default(),
                 Cause::Upkeep,
                 &[],
@@ -332,26 +336,26 @@ impl PurgeTask<'_> {
     /// Purges rows on all replicas. If a replica misses the request, anti-entropy restores its
     /// tombstones to the others and the process starts over.
     async fn purge(&self, held: Vec<Held<'_>>) -> Result<(), Blocked> {
-        let created_us = self.parts.clock.wall_us();
+        let created_us = self.node.clock.wall_us();
         for stretches in stretches_of(&held) {
             let request = PeerRequest::PurgeStretches { created_us };
             let body = encode(&stretches);
-            let here = self.parts.replica.purge_stretches(stretches);
+            let here = self.node.replica.purge_stretches(stretches);
             join(self.tell_others(&request, &body), here).await.1?;
         }
         let request = PeerRequest::Purge { created_us };
         for rows in single_rows_of(&held) {
             let body = digested_body(&rows);
-            join(self.tell_others(&request, &body), self.parts.replica.purge(rows)).await.1?;
+            join(self.tell_others(&request, &body), self.node.replica.purge(rows)).await.1?;
         }
         Ok(())
     }
 
     /// Like [`Self::purge`], for null cells and range tombstones.
     async fn purge_parts(&self, parts: &[(Bytes, Bytes)]) -> Result<(), Blocked> {
-        let request = PeerRequest::PurgeCells { created_us: self.parts.clock.wall_us() };
+        let request = PeerRequest::PurgeCells { created_us: self.node.clock.wall_us() };
         for body in row_lists(in_pieces(parts)) {
-            let here = self.parts.replica.purge_cells(read_parts(body.clone()).unwrap_or_default());
+            let here = self.node.replica.purge_cells(read_parts(body.clone()).unwrap_or_default());
             join(self.tell_others(&request, &body), here).await.1?;
         }
         Ok(())
@@ -363,12 +367,12 @@ impl PurgeTask<'_> {
     }
 
     async fn call<R>(&self, host: HostId, call: &Call<R>) -> Result<R, Blocked> {
-        let response = self.parts.peers.call_live(self.snapshot, host, call, ANSWER_MAX).await;
+        let response = self.node.peers.call_live(self.snapshot, host, call, ANSWER_MAX).await;
         response.map_err(|_| Blocked::By(host))
     }
 }
 
-impl ReclaimerParts {
+impl JobContext {
     /// Asks whether another member's clock has reached `time_us`. A lone node needs no witness.
     pub(super) async fn has_witness(&self, snapshot: &Snapshot, time_us: i64) -> bool {
         let cluster = &self.cluster;

@@ -3,13 +3,10 @@
 //! Deleting a receipt refuses all older keys for good, so the job does not follow a clock that jumps
 //! ahead, or that is ahead of all other members.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use crate::clock::Clock;
-use crate::cluster::Cluster;
 use crate::durations::signed_micros;
-use crate::replica::Replica;
+use crate::upkeep::JobContext;
 use crate::upkeep::steady_time::SteadyTime;
 
 /// The bounds of the pause between rounds, which is a tenth of the age.
@@ -17,12 +14,8 @@ const PAUSE_MIN: Duration = Duration::from_millis(500);
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 
 /// Runs until the task is dropped.
-pub async fn run(
-    cluster: Arc<Cluster>,
-    replica: Arc<Replica>,
-    clock: Arc<dyn Clock>,
-    age: Duration,
-) {
+pub async fn run(node: JobContext, age: Duration) {
+    let JobContext { cluster, replica, clock, .. } = node;
     let age_us = signed_micros(age);
     // Each round starts where the last one ended, so it does not scan over deleted keys.
     let mut from_us = i64::MIN;

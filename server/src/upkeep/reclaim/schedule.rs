@@ -22,16 +22,13 @@ use schema::{Snapshot, TableId};
 use tokio::time::sleep_until;
 
 use super::counts::Counts;
-use crate::clock::{Clock, Random};
-use crate::cluster::Cluster;
 use crate::counter::Counter;
 use crate::durations::signed_micros;
-use crate::faults::{Faults, plant};
+use crate::faults::plant;
 use crate::membership::witness::Witness;
 use crate::pacer::Pacer;
-use crate::peer::Peers;
-use crate::replica::Replica;
 use crate::store::backlog::TablePartition;
+use crate::upkeep::JobContext;
 use crate::upkeep::steady_time::SteadyTime;
 
 /// A value is dropped this long after its expiry at the earliest, to allow for clock skew.
@@ -56,29 +53,13 @@ const ADMITTED_PER_1000: u128 = 450;
 /// Purging is behind if a ring partition has been due for two rounds, and for at least this time.
 const BEHIND_MIN: Duration = Duration::from_mins(1);
 
-/// The dependencies and settings of [`Reclaimer`].
-pub struct ReclaimerParts {
-    /// Liveness and ring ownership.
-    pub cluster: Arc<Cluster>,
-    /// Connections to other nodes.
-    pub peers: Peers,
-    /// The local replica.
-    pub replica: Arc<Replica>,
-    /// The clock for expiry and for the age of confirmations.
-    pub clock: Arc<dyn Clock>,
-    /// The source of jitter.
-    pub random: Random,
-    /// Knows the places of the other members.
-    pub witness: Arc<Witness>,
-    /// `gc.age`, the longest wait of any table.
-    pub age: Duration,
-    /// Injected faults.
-    pub faults: Faults,
-}
-
 /// Purges tombstones, and drops expired values.
 pub struct Reclaimer {
-    pub(super) parts: ReclaimerParts,
+    pub(super) node: JobContext,
+    /// Knows the places of the other members.
+    pub(super) witness: Arc<Witness>,
+    /// `gc.age`, the longest wait of any table.
+    pub(super) age: Duration,
     pub(super) time: Mutex<SteadyTime>,
     counters: PurgeCounters,
     /// The dead rows that visits have processed since the last tick. A purge takes two visits.
@@ -103,9 +84,10 @@ pub struct PurgeCounters {
 
 impl Reclaimer {
     /// Creates the service. [`Self::run`] starts the work.
-    pub fn new(parts: ReclaimerParts) -> Self {
-        let time = Mutex::new(SteadyTime::new(parts.clock.as_ref()));
-        Self { parts, time, counters: PurgeCounters::default(), handled: AtomicU64::new(0) }
+    pub fn new(node: JobContext, witness: Arc<Witness>, age: Duration) -> Self {
+        let time = Mutex::new(SteadyTime::new(node.clock.as_ref()));
+        let counters = PurgeCounters::default();
+        Self { node, witness, age, time, counters, handled: AtomicU64::new(0) }
     }
 
     /// Returns the counters.
@@ -137,12 +119,12 @@ impl Reclaimer {
 
     /// Runs until the task is dropped.
     pub async fn run(&self) {
-        let ReclaimerParts { clock, random, replica, faults, .. } = &self.parts;
+        let JobContext { clock, random, replica, faults, .. } = &self.node;
         let jittered = |pause: Duration| clock.now() + pause / 2 + random.up_to(pause);
         let pacer = Pacer::one_in(VISITING_DIVISOR);
         let mut tick = self.round_interval().min(TICK_MAX);
         let mut visits = FuturesUnordered::new();
-        let mut counts = Counts::resume(&self.parts);
+        let mut counts = Counts::resume(&self.node, self.age);
         let mut due = Vec::new();
         let mut next_tick = jittered(tick);
         let mut next_round = jittered(self.interval());
@@ -187,19 +169,19 @@ impl Reclaimer {
 
     /// The mean time between rounds.
     pub(super) fn round_interval(&self) -> Duration {
-        let ReclaimerParts { cluster, age, .. } = &self.parts;
-        interval_of(cluster.snapshot().map_or(*age, |it| it.shortest_wait(*age)))
+        let cluster = &self.node.cluster;
+        interval_of(cluster.snapshot().map_or(self.age, |it| it.shortest_wait(self.age)))
     }
 
     /// The mean time between rounds if no table has a shorter wait than `gc.age`.
     fn interval(&self) -> Duration {
-        interval_of(self.parts.age)
+        interval_of(self.age)
     }
 
     /// Returns the wall clock time, and the time at which values count as expired.
     pub(super) fn times(&self) -> (i64, i64) {
-        let steady_us = self.time.lock().advance(self.parts.clock.as_ref());
-        let wall_us = self.parts.clock.wall_us();
+        let steady_us = self.time.lock().advance(self.node.clock.as_ref());
+        let wall_us = self.node.clock.wall_us();
         (wall_us, steady_us.min(wall_us) - GRACE_US)
     }
 
@@ -207,7 +189,7 @@ impl Reclaimer {
     /// busy since the last tick.
     fn throttle(&self, urgent: Vec<TableId>, busy_for: Option<Duration>) {
         let handled = self.handled.swap(0, Ordering::Relaxed);
-        let throttle = self.parts.replica.throttle();
+        let throttle = self.node.replica.throttle();
         match busy_for {
             Some(time) if !urgent.is_empty() => {
                 let rate = u128::from(handled) * ADMITTED_PER_1000 / time.as_millis().max(1);
@@ -220,11 +202,11 @@ impl Reclaimer {
     /// Returns the places that are due, with the most urgent last, and the tables in which half of
     /// the rows are dead and could be purged. Updates the counters.
     fn due(&self, snapshot: &Snapshot, is_round: bool) -> (Vec<TablePartition>, Vec<TableId>) {
-        let now = self.parts.clock.wall_us();
-        let age = signed_micros(self.parts.age);
-        let backlog = self.parts.replica.commits().backlog();
+        let now = self.node.clock.wall_us();
+        let age = signed_micros(self.age);
+        let backlog = self.node.replica.commits().backlog();
         let places: Vec<_> = backlog.outlooks().keys().copied().collect();
-        let is_fenced = self.parts.replica.is_fenced();
+        let is_fenced = self.node.replica.is_fenced();
         let mut due = Vec::new();
         let mut sums = [0; 3];
         let mut since = now;

@@ -24,13 +24,14 @@ use ring::HostId;
 use schema::{RowKey, Snapshot, TableId};
 
 use super::purge::{ANSWER_MAX, Blocked, PurgeTask, row_lists};
-use super::schedule::{GRACE_US, Reclaimer, ReclaimerParts};
+use super::schedule::{GRACE_US, Reclaimer};
 use crate::durations::signed_micros;
 use crate::pacer::Pacer;
 use crate::peer::{Call, PeerRequest};
 use crate::replica::{Findings, Survey, expiry_rules};
 use crate::store::backlog::TablePartition;
 use crate::store::engine::Family;
+use crate::upkeep::JobContext;
 use crate::upkeep::anti_entropy::{AntiEntropy, span_of};
 
 /// A visit that has failed is repeated after a round, and after this time at the latest.
@@ -48,7 +49,7 @@ impl Reclaimer {
         pacer: &Pacer,
         compared_by: Option<&AntiEntropy>,
     ) -> bool {
-        let ReclaimerParts { clock, replica, age, .. } = &self.parts;
+        let JobContext { clock, replica, .. } = &self.node;
         let backlog = replica.commits().backlog();
         let at = clock.wall_us() - GRACE_US;
         let before = {
@@ -63,12 +64,12 @@ impl Reclaimer {
             before
         };
         let only_purges =
-            compared_by.is_none() && !before.forecast.is_due(at, signed_micros(*age), false);
+            compared_by.is_none() && !before.forecast.is_due(at, signed_micros(self.age), false);
         let is_urgent = before.forecast.is_urgent(at) && !before.is_blocked;
         let scanned = async {
             if before.is_blocked && only_purges {
                 // While a node is down, the same tombstones are not read again and again.
-                let snapshot = self.parts.cluster.snapshot().ok_or(Blocked::Moved)?;
+                let snapshot = self.node.cluster.snapshot().ok_or(Blocked::Moved)?;
                 self.purge_task(&snapshot, place)?.check_members(clock.wall_us()).await?;
             }
             let blocked_since_us = if before.is_blocked { before.due_since_us } else { None };
@@ -116,18 +117,18 @@ impl Reclaimer {
         let (table_epoch, partition) = place;
         let table = snapshot.table_by_id(TableId(table_epoch.table))?;
         let placement = &snapshot.keyspaces.get(&table.keyspace)?.placement;
-        let me = self.parts.cluster.me();
-        let alive = self.parts.cluster.alive();
+        let me = self.node.cluster.me();
+        let alive = self.node.cluster.alive();
         let replicas = placement.replicas(partition);
         let first = replicas.iter().find(|host| **host == me || alive.contains(host));
         let is_current = table.epoch == table_epoch.epoch && !placement.is_moving(partition);
-        (is_current && first == Some(&me) && !self.parts.replica.is_fenced()).then_some(replicas)
+        (is_current && first == Some(&me) && !self.node.replica.is_fenced()).then_some(replicas)
     }
 
     /// Drops the expired values of some rows before their visit, on all live replicas. Any replica
     /// may do that, because nothing is purged. It ends at the first failure.
     pub(in crate::upkeep) async fn drop_expired_early(&self, table: TableId, rows: Vec<RowKey>) {
-        let ReclaimerParts { cluster, replica, .. } = &self.parts;
+        let JobContext { cluster, replica, .. } = &self.node;
         let Some(snapshot) = cluster.snapshot() else { return };
         if replica.is_fenced() {
             return;
@@ -166,7 +167,7 @@ impl Reclaimer {
         pacer: Option<&Pacer>,
         compared_by: Option<&AntiEntropy>,
     ) -> Result<(Survey, Option<Blocked>), Blocked> {
-        let ReclaimerParts { cluster, clock, replica, age, .. } = &self.parts;
+        let JobContext { cluster, clock, replica, .. } = &self.node;
         let tokens = cluster.snapshot().ok_or(Blocked::Moved)?.ring.partitions().tokens_of(place.1);
         let mut survey = Survey::default();
         let mut rest = Some(span_of(place.0, &tokens));
@@ -183,7 +184,7 @@ impl Reclaimer {
             let table = snapshot.table_by_id(TableId(place.0.table)).ok_or(Blocked::Moved)?;
             survey.rules = expiry_rules(table);
             (survey.now, survey.expired_us) = self.times();
-            survey.age = signed_micros(snapshot.wait_of(table.id, *age));
+            survey.age = signed_micros(snapshot.wait_of(table.id, self.age));
             survey.skips_waiting = compared_by.is_none();
             // Index entries go with the values, and searches would step over them.
             survey.keeps_dead_values = survey.age < signed_micros(KEPT_WAIT_MAX)
@@ -227,7 +228,7 @@ impl Reclaimer {
         blocked: &mut Option<Blocked>,
     ) -> Result<(), Blocked> {
         let stale = std::mem::take(&mut found.stale).into_iter().map(|key| (key, None));
-        self.parts.replica.note_confirmed(stale.collect()).await?;
+        self.node.replica.note_confirmed(stale.collect()).await?;
         let count = found.tombstones() as u64;
         if count > 0 && blocked.is_none() {
             let purged = async { self.purge_task(snapshot, place)?.execute(found, survey).await };
@@ -245,13 +246,20 @@ impl Reclaimer {
         snapshot: &'a Snapshot,
         place: TablePartition,
     ) -> Result<PurgeTask<'a>, Blocked> {
-        let cluster = &self.parts.cluster;
+        let cluster = &self.node.cluster;
         let replicas = self.replicas_of(snapshot, place);
         let (first, others) = replicas.and_then(<[_]>::split_first).ok_or(Blocked::Moved)?;
         if *first != cluster.me() {
             return Err(Blocked::By(*first));
         }
-        Ok(PurgeTask { parts: &self.parts, snapshot, place, others })
+        Ok(PurgeTask {
+            node: &self.node,
+            witness: &self.witness,
+            age: self.age,
+            snapshot,
+            place,
+            others,
+        })
     }
 
     /// Drops the expired values of some rows here and on the `others`.
@@ -263,20 +271,20 @@ impl Reclaimer {
         expired_us: i64,
         dropped: &[u32],
     ) -> Result<(), Blocked> {
-        let parts = &self.parts;
+        let node = &self.node;
         if keys.is_empty() {
             return Ok(());
         }
         // Without another live replica, any member can confirm the time.
-        let mut is_confirmed = others.is_empty() && parts.has_witness(snapshot, expired_us).await;
+        let mut is_confirmed = others.is_empty() && node.has_witness(snapshot, expired_us).await;
         for body in row_lists(keys.iter().map(|key| (key.clone(), Bytes::new()))) {
             let call = Call::applied(PeerRequest::DropExpired { expired_us }, body);
-            let ask = |host: &HostId| parts.peers.call_live(snapshot, *host, &call, ANSWER_MAX);
+            let ask = |host: &HostId| node.peers.call_live(snapshot, *host, &call, ANSWER_MAX);
             is_confirmed |= join_all(others.iter().map(ask)).await.iter().any(Result::is_ok);
         }
         if !is_confirmed {
             return Err(Blocked::Unwitnessed);
         }
-        Ok(parts.replica.drop_expired(keys, expired_us, dropped).await?)
+        Ok(node.replica.drop_expired(keys, expired_us, dropped).await?)
     }
 }

@@ -11,7 +11,7 @@ use schema::{ReplicaMutation, TableEpoch};
 
 use super::*;
 use crate::clock::SystemClock;
-use crate::fixture::{cluster_of, open_store, running_replica};
+use crate::fixture::{cluster_of, job_context, open_store, running_replica};
 use crate::replica::reclaim::rewrite::Shrunk;
 use crate::store::simulated::MemoryDisk;
 use crate::upkeep::reclaim::receipts;
@@ -124,7 +124,7 @@ async fn a_receipt_stays_until_it_is_old_by_the_clock_of_another_member() {
     let age = Duration::from_secs(1);
     for (node, bound_us, left) in [(1, i64::MAX, 1), (2, 1_000_000, 1), (3, 2_000_000, 0)] {
         cluster.note_clock_bound(member(node).store, bound_us);
-        let job = receipts::run(cluster.clone(), replica.clone(), Arc::new(SystemClock), age);
+        let job = receipts::run(job_context(&cluster, replica.clone(), Arc::new(SystemClock)), age);
         tokio::time::timeout(age * 3, job).await.unwrap_err();
         assert_eq!(stored(&replica).len(), left);
     }

@@ -6,11 +6,11 @@ use crate::fixture::cell_bytes;
 #[tokio::test]
 async fn a_partition_with_a_row_that_cannot_be_read_is_not_counted() {
     let node = &cluster(1, Conflict::Lww).await[0];
-    let snapshot = node.service.cluster.snapshot().unwrap();
+    let snapshot = node.cluster.snapshot().unwrap();
     let count = async |number| {
         let partition = snapshot.ring.partition_of(key(number).token());
         let tokens = snapshot.ring.partitions().tokens_of(partition);
-        node.service.replica.count_rows(span_of(TABLE_EPOCH, &tokens)).await.unwrap()
+        node.replica.count_rows(span_of(TABLE_EPOCH, &tokens)).await.unwrap()
     };
     node.write([1], 1).await;
     node.behind_its_back([2], Some(&Bytes::from_static(b"\x01 no row")));
@@ -20,7 +20,7 @@ async fn a_partition_with_a_row_that_cannot_be_read_is_not_counted() {
 #[tokio::test]
 async fn cleanup_deletes_row_by_row_while_a_row_has_a_hint() {
     let nodes = cluster(3, Conflict::Lww).await;
-    let replica = &nodes[0].service.replica;
+    let replica = &nodes[0].replica;
     let missed = nodes[1].host;
     let other = nodes[2].host;
     nodes[0].write(0..1_000, 1).await;

@@ -8,16 +8,16 @@ use crate::upkeep::anti_entropy::spans::spans_of;
 #[tokio::test]
 async fn the_requests_of_a_copy_follow_the_rows_and_not_the_tables() {
     let nodes = cluster(2, Conflict::Lww).await;
-    let mut value = nodes[0].service.cluster.snapshot().unwrap().value.clone();
+    let mut value = nodes[0].cluster.snapshot().unwrap().value.clone();
     for number in 1..20 {
         let change = create_table_with(|spec| spec.name = format!("t{number}"));
         value = change.apply(&value, ChangeId(number)).unwrap();
     }
     for node in &nodes {
-        node.service.cluster.install(Snapshot::new(value.clone()).unwrap());
+        node.cluster.install(Snapshot::new(value.clone()).unwrap());
     }
     nodes[1].write([7], 1).await;
-    let snapshot = nodes[0].service.cluster.snapshot().unwrap();
+    let snapshot = nodes[0].cluster.snapshot().unwrap();
     let first = snapshot.ring.partition_of(key(7).token()).index() % 2;
     let scattered = snapshot.ring.partitions().iter().skip(first).step_by(2);
     let scattered: Vec<_> = scattered.map(ring::PartitionId::number).collect();

@@ -34,7 +34,7 @@ async fn rows_read_by_a_round(nodes: &[Node]) -> u64 {
 async fn a_round_reads_only_the_rows_of_writes_that_a_peer_has_missed() {
     let nodes = trusting().await;
     write_to_all(&nodes, 0..1_000, 2).await;
-    let before_us = nodes[0].service.clock.wall_us();
+    let before_us = nodes[0].service.node.clock.wall_us();
     assert_eq!(rows_read_by_a_round(&nodes).await, 0);
     let known = nodes[0].service.completeness()[&nodes[1].host];
     assert!(known.sent_us.min(known.received_us) >= Some(before_us), "{known:?}");
@@ -118,8 +118,8 @@ async fn both_nodes_know_a_place_that_covers_the_rows_of_a_comparison() {
     nodes[1].write(10..20, 1).await;
     nodes[0].run_session(&nodes[1], Mode::Repair).await;
     for (node, peer) in [(&nodes[0], &nodes[1]), (&nodes[1], &nodes[0])] {
-        let known = node.service.replica.peer_places().get(peer.host).unwrap();
-        assert_eq!(known.place, peer.service.replica.place_report().place);
+        let known = node.replica.peer_places().get(peer.host).unwrap();
+        assert_eq!(known.place, peer.replica.place_report().place);
     }
 }
 
@@ -150,7 +150,7 @@ async fn a_backlog_waits_for_a_handoff_and_then_sends_each_row_once() {
     }
     let sent = || service.counters.rows_sent.get();
     peer.service.grant_turn(nodes[0].host, TurnRequest::Handoff);
-    assert!(service.round_with(peer.host, Duration::ZERO, service.clock.now()).await);
+    assert!(service.round_with(peer.host, Duration::ZERO, service.node.clock.now()).await);
     assert_eq!((sent(), service.journal(|it| it.count_unverified(peer.host))), (0, 4_000));
     peer.service.grant_turn(nodes[0].host, TurnRequest::EndHandoff);
     assert!(rows_read_by_a_round(&nodes).await < 20_000);
@@ -165,7 +165,7 @@ async fn a_few_long_keys_hurry_a_round_before_they_overflow_the_journal() {
     for (number, is_pressing) in [(1, false), (2, true)] {
         let key = RowKey::new(TABLE_EPOCH, Token::MIN, &vec![number; 40_000], &[]);
         let rows = [(key.into(), cell_bytes(1, 1, "value"))].into_iter().collect();
-        service.replica.apply(rows, Cause::Write, &Missed::new()).await.unwrap();
+        service.node.replica.apply(rows, Cause::Write, &Missed::new()).await.unwrap();
         service.collect_changes();
         assert_eq!(service.is_pressing(nodes[1].host), is_pressing);
     }
@@ -180,7 +180,7 @@ async fn an_incomplete_round_shows_what_remains_and_why() {
     assert_eq!(nodes[0].service.lag().partitions, 8);
     let failure = nodes[0].service.exchanges().remove(0).failure;
     assert_eq!(failure, Some(SessionFailure::Refused(Refusal::Fenced).to_string()));
-    let snapshot = nodes[0].service.cluster.snapshot().unwrap();
+    let snapshot = nodes[0].cluster.snapshot().unwrap();
     assert_eq!(nodes[0].service.problems(&snapshot), Vec::<String>::new(), "it may be brief");
     tokio::time::pause();
     tokio::time::advance(Duration::from_secs(90)).await;
@@ -198,9 +198,9 @@ async fn a_long_round_shows_what_remains_before_it_ends() {
     let service = &nodes[0].service;
     let settle = Duration::from_hours(1);
     tokio::time::pause();
-    let round = service.round_with(nodes[1].host, settle, service.clock.now());
+    let round = service.round_with(nodes[1].host, settle, service.node.clock.now());
     assert!(tokio::time::timeout(Duration::from_secs(45), round).await.is_err());
-    let problem = service.problems(&service.cluster.snapshot().unwrap()).concat();
+    let problem = service.problems(&service.node.cluster.snapshot().unwrap()).concat();
     assert!(problem.ends_with("for 45s: 100 recent writes remain to be verified"), "{problem}");
 }
 
@@ -212,10 +212,10 @@ async fn sorted_rows_become_a_file_only_where_they_replace_no_row() {
     let page = rows.into_iter().collect::<RowList>();
     let span = span_of(TABLE_EPOCH, &(Token::MIN..=Token::MAX));
     let page = page.into_body();
-    assert_eq!(node.service.replica.load(&span, vec![page.clone()]).await, Ok(true));
+    assert_eq!(node.replica.load(&span, vec![page.clone()]).await, Ok(true));
     node.write([7], 2).await;
     let before = node.rows();
-    assert_eq!(node.service.replica.load(&span, vec![page]).await, Ok(false));
+    assert_eq!(node.replica.load(&span, vec![page]).await, Ok(false));
     assert!(before.len() == 10_000 && node.rows() == before);
 }
 

@@ -11,12 +11,12 @@ use schema::testing::{after, alter_table, create_keyspace, create_table, founded
 use schema::{Alteration, KeyRange, Order, RowKey, TableEpoch};
 
 use super::*;
-use crate::clock::ManualClock;
+use crate::clock::{Clock, ManualClock, Random};
+use crate::faults::Faults;
 use crate::fixture::{
-    cluster_of, deleted_row, open_store, pool_options, range_tombstone, running_replica, with_table,
+    cluster_of, deleted_row, job_context, open_store, range_tombstone, running_replica, with_table,
 };
 use crate::membership::witness::WitnessState;
-use crate::peer::{Class, Handshake, Hello, Pool, PoolOptions};
 use crate::replica::Fence;
 use crate::store::engine::Family;
 use crate::store::simulated::MemoryDisk;
@@ -30,17 +30,6 @@ const COLUMN: u32 = 2;
 
 const TABLE_EPOCH: TableEpoch = TableEpoch { table: 0, epoch: 0 };
 
-/// The identity of a node without peers.
-struct Alone;
-
-impl Handshake for Alone {
-    fn hello(&self, _: Class) -> Hello {
-        unreachable!("a single node has no peers")
-    }
-
-    fn met(&self, _: &Hello) {}
-}
-
 /// Starts the reclaimer of a single-node cluster.
 async fn started() -> Arc<Reclaimer> {
     start_on(&MemoryDisk::new(), Arc::new(ManualClock::following_tokio()), AGE).await
@@ -53,8 +42,7 @@ async fn start_on(disk: &MemoryDisk, clock: Arc<dyn Clock>, age: Duration) -> Ar
     let handle = replica.commits();
     let value = after(founded(1), &[create_keyspace("app", 1), create_table(false)]);
     let cluster = cluster_of(member(1).host, value);
-    let options = PoolOptions { clock: Arc::clone(&clock), ..pool_options() };
-    let pool = Arc::new(Pool::new(Arc::new(Alone), options));
+
     let witness = Arc::new(Witness {
         cluster: Arc::clone(&cluster),
         commits: handle.clone(),
@@ -66,16 +54,8 @@ async fn start_on(disk: &MemoryDisk, clock: Arc<dyn Clock>, age: Duration) -> Ar
         faults: Faults::NONE,
         state: WitnessState::default(),
     });
-    let reclaimer = Arc::new(Reclaimer::new(ReclaimerParts {
-        witness,
-        peers: Peers { cluster: Arc::clone(&cluster), pool, clock: Arc::clone(&clock) },
-        cluster,
-        replica: Arc::new(replica),
-        clock,
-        random: Random::seeded(1),
-        age,
-        faults: Faults::NONE,
-    }));
+    let node = job_context(&cluster, Arc::new(replica), clock);
+    let reclaimer = Arc::new(Reclaimer::new(node, witness, age));
     let running = Arc::clone(&reclaimer);
     tokio::spawn(async move { running.run().await });
     tokio::time::sleep(TICK_MAX * 2).await;
@@ -98,35 +78,35 @@ fn element(path: u32, expiry: Expiry, value: Option<Vec<u8>>) -> Row {
 
 impl Reclaimer {
     async fn write(&self, key: Bytes, value: Vec<u8>) {
-        self.parts.replica.apply(vec![(key, value.into())], Cause::Write, &[]).await.unwrap();
+        self.node.replica.apply(vec![(key, value.into())], Cause::Write, &[]).await.unwrap();
     }
 
     fn stored(&self, key: &[u8]) -> Bytes {
-        self.parts.replica.engine().get(Family::Rows, key).unwrap().unwrap()
+        self.node.replica.engine().get(Family::Rows, key).unwrap().unwrap()
     }
 
     /// Writes rows of 100 bytes into one CQL partition.
     async fn append(&self, numbers: std::ops::Range<u32>, expiry: Expiry) {
         let value = Bytes::from(element(1, expiry, Some(vec![7; 100])).encode());
         let rows = numbers.map(|it| (key(b"series", &it.to_be_bytes()), value.clone())).collect();
-        self.parts.replica.apply(rows, Cause::Write, &[]).await.unwrap();
+        self.node.replica.apply(rows, Cause::Write, &[]).await.unwrap();
     }
 
     fn rows_read(&self) -> u64 {
-        self.parts.replica.engine().maintenance().stats().rows_read
+        self.node.replica.engine().maintenance().stats().rows_read
     }
 
     /// The numbers of rows and of confirmations.
     fn counts(&self) -> [usize; 2] {
-        let engine = self.parts.replica.engine();
+        let engine = self.node.replica.engine();
         let all = KeyRange::all();
         [Family::Rows, Family::Derived]
             .map(|it| engine.rows(it, &all, Order::Forward, usize::MAX).unwrap().len())
     }
 
     fn install(&self, change: impl FnOnce(schema::ClusterMetadata) -> schema::ClusterMetadata) {
-        let value = change(self.parts.cluster.snapshot().unwrap().value.clone());
-        assert!(self.parts.cluster.install(Snapshot::new(value).unwrap()));
+        let value = change(self.node.cluster.snapshot().unwrap().value.clone());
+        assert!(self.node.cluster.install(Snapshot::new(value).unwrap()));
     }
 }
 
@@ -144,7 +124,7 @@ async fn an_expired_row_of_a_time_series_is_read_three_times_and_never_rewritten
         tokio::time::sleep(Duration::from_mins(1)).await;
     }
     tokio::time::sleep(TWO_ROUNDS).await;
-    let counters = reclaimer.parts.replica.counters();
+    let counters = reclaimer.node.replica.counters();
     let counted = [&counters.purged_rows, &counters.purged_stretches, &counters.expired_bytes];
     assert_eq!(counted.map(Counter::get), [4_000, 4, 0]);
     assert_eq!((reclaimer.rows_read(), reclaimer.counts()), (3 * 4_000, [0; 2]));
@@ -169,7 +149,7 @@ async fn after_a_crash_no_row_is_read_before_its_time_and_all_garbage_is_purged(
         assert_eq!(second.counts(), [100, 1]);
         age().await;
         tokio::time::sleep(3 * SAVE_PAUSE).await;
-        let engine = second.parts.replica.engine();
+        let engine = second.node.replica.engine();
         let outlooks = KeyRange::prefix("outlook/");
         let left = engine.rows(Family::Local, &outlooks, Order::Forward, 1).unwrap();
         assert_eq!((second.counts(), left.len()), ([0; 2], 0));
@@ -186,7 +166,7 @@ async fn all_dead_rows_of_a_ring_partition_are_purged_within_two_rounds_of_their
     let row = |number: usize| (key(&number.to_be_bytes(), b""), Bytes::from(deleted.encode()));
     for first in (0..count).step_by(10_000) {
         let rows = (first..count.min(first + 10_000)).map(row).collect();
-        reclaimer.parts.replica.apply(rows, Cause::Write, &[]).await.unwrap();
+        reclaimer.node.replica.apply(rows, Cause::Write, &[]).await.unwrap();
     }
     let counters = || {
         [&reclaimer.counters.backlog, &reclaimer.counters.waiting]
@@ -242,7 +222,7 @@ async fn expired_elements_lose_their_values_and_are_purged_from_a_row_that_keeps
     live.merge(&added);
     age().await;
     tokio::time::sleep(TWO_ROUNDS).await;
-    assert_eq!(reclaimer.parts.replica.counters().purged_cells.get(), 100);
+    assert_eq!(reclaimer.node.replica.counters().purged_cells.get(), 100);
     assert_eq!((reclaimer.stored(&key), reclaimer.counts()), (live.encode().into(), [1, 0]));
 }
 
@@ -268,7 +248,7 @@ async fn a_read_repair_right_after_a_purge_does_not_restore_the_cells() {
     let mut both = live.clone();
     both.merge(&removed);
     reclaimer.write(key.clone(), both.encode()).await;
-    let replica = &reclaimer.parts.replica;
+    let replica = &reclaimer.node.replica;
     replica.purge_cells(vec![(key.clone(), ConfirmedPart::Cells(removed))]).await.unwrap();
     for expected in [&live, &live, &both] {
         reclaimer.write(key.clone(), both.encode()).await;
@@ -303,8 +283,8 @@ async fn started_as_later_replica() -> (Arc<Reclaimer>, BTreeSet<HostId>) {
     let reclaimer = started().await;
     reclaimer.install(|_| with_table(3));
     let members = BTreeSet::from([1, 2, 3].map(|number| member(number).host));
-    reclaimer.parts.cluster.set_alive(members.clone());
-    let snapshot = reclaimer.parts.cluster.snapshot().unwrap();
+    reclaimer.node.cluster.set_alive(members.clone());
+    let snapshot = reclaimer.node.cluster.snapshot().unwrap();
     let ring = snapshot.ring.partitions();
     let foreign =
         ring.iter().find(|it| reclaimer.replicas_of(&snapshot, (TABLE_EPOCH, *it)).is_none());
@@ -314,7 +294,7 @@ async fn started_as_later_replica() -> (Arc<Reclaimer>, BTreeSet<HostId>) {
         (RowKey::new(TABLE_EPOCH, token, b"series", &number.to_be_bytes()).into(), value.clone())
     };
     let rows = (0..THROTTLED_ROWS_MIN / 2).map(row).collect();
-    reclaimer.parts.replica.apply(rows, Cause::Write, &[]).await.unwrap();
+    reclaimer.node.replica.apply(rows, Cause::Write, &[]).await.unwrap();
     tokio::time::sleep(TICK_MAX * 2).await;
     (reclaimer, members)
 }
@@ -323,11 +303,11 @@ async fn started_as_later_replica() -> (Arc<Reclaimer>, BTreeSet<HostId>) {
 async fn the_time_between_two_outages_of_the_first_replica_is_not_overdue() {
     let (reclaimer, members) = started_as_later_replica().await;
     for _ in 0..2 {
-        reclaimer.parts.cluster.set_alive(BTreeSet::new());
+        reclaimer.node.cluster.set_alive(BTreeSet::new());
         tokio::time::sleep(Duration::from_mins(1)).await;
         let overdue_s = reclaimer.counters.overdue_s.load(Ordering::Relaxed);
         assert!((1..=60).contains(&overdue_s), "{overdue_s}");
-        reclaimer.parts.cluster.set_alive(members.clone());
+        reclaimer.node.cluster.set_alive(members.clone());
         tokio::time::sleep(TWO_ROUNDS).await;
     }
 }
@@ -335,7 +315,7 @@ async fn the_time_between_two_outages_of_the_first_replica_is_not_overdue() {
 #[tokio::test(start_paused = true)]
 async fn garbage_that_another_node_may_have_purged_throttles_no_table() {
     let (reclaimer, _) = started_as_later_replica().await;
-    reclaimer.parts.cluster.set_alive(BTreeSet::new());
-    let (due, urgent) = reclaimer.due(&reclaimer.parts.cluster.snapshot().unwrap(), false);
+    reclaimer.node.cluster.set_alive(BTreeSet::new());
+    let (due, urgent) = reclaimer.due(&reclaimer.node.cluster.snapshot().unwrap(), false);
     assert_eq!((due.len(), urgent.len()), (1, 0));
 }
