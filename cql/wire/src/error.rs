@@ -1,11 +1,10 @@
 //! The `ERROR` responses of the native protocol.
 //!
 //! An [`ErrorReply`] consists of an [`ErrorKind`] and a human-readable message. There is one kind
-//! per protocol error, with the fields that drivers read. Drivers use the error code to decide
-//! whether to retry, so the code is part of the contract and the message is not.
+//! per error that a node sends, with the fields that drivers read. Drivers use the error code to
+//! decide whether to retry, so the code is part of the contract and the message is not.
 //!
-//! Specification: native protocol v4, §9, and v5, §8. Version 5 adds failure reasons per replica,
-//! `CDC_WRITE_FAILURE` and `CAS_WRITE_UNKNOWN`.
+//! Specification: native protocol v4, §9, and v5, §8. Version 5 adds failure reasons per replica.
 
 use std::net::IpAddr;
 
@@ -121,10 +120,6 @@ pub enum ErrorKind {
         reasons: Vec<(IpAddr, FailureReason)>,
         write_type: WriteType,
     },
-    #[error("no room for change data capture")]
-    CdcWriteFailure,
-    #[error("{received} of {required} replicas answered; the write may have been applied")]
-    CasWriteUnknown { consistency: Consistency, received: u32, required: u32 },
     /// The statement is not valid CQL.
     #[error("syntax error")]
     Syntax,
@@ -164,8 +159,6 @@ impl ErrorKind {
             Self::ReadFailure { .. } => ErrorCode::ReadFailure,
             Self::FunctionFailure { .. } => ErrorCode::FunctionFailure,
             Self::WriteFailure { .. } => ErrorCode::WriteFailure,
-            Self::CdcWriteFailure => ErrorCode::CdcWriteFailure,
-            Self::CasWriteUnknown { .. } => ErrorCode::CasWriteUnknown,
             Self::Syntax => ErrorCode::Syntax,
             Self::Unauthorized => ErrorCode::Unauthorized,
             Self::Invalid => ErrorCode::Invalid,
@@ -215,9 +208,6 @@ impl ErrorKind {
                 put_failures(out, version, *failures, reasons);
                 put_string(out, write_type.name());
             }
-            Self::CasWriteUnknown { consistency, received, required } => {
-                put_counts(out, *consistency, &[*received, *required]);
-            }
             Self::AlreadyExists { keyspace, table } => {
                 put_string(out, keyspace);
                 put_string(out, table);
@@ -229,7 +219,6 @@ impl ErrorKind {
             | Self::Overloaded
             | Self::IsBootstrapping
             | Self::Truncate
-            | Self::CdcWriteFailure
             | Self::Syntax
             | Self::Unauthorized
             | Self::Invalid
@@ -267,12 +256,8 @@ fn put_failures(
 pub enum FailureReason {
     /// A reason without a code of its own.
     Unknown = 0x0000,
-    /// The read scanned too many tombstones.
-    TooManyTombstones = 0x0001,
     /// The replica did not respond in time.
     Timeout = 0x0002,
-    /// The replica has a different schema for the table.
-    IncompatibleSchema = 0x0003,
 }
 
 /// The protocol's error codes.
@@ -303,9 +288,9 @@ pub enum ErrorCode {
     FunctionFailure = 0x1400,
     /// See [`ErrorKind::WriteFailure`].
     WriteFailure = 0x1500,
-    /// See [`ErrorKind::CdcWriteFailure`].
+    /// A node never sends this code.
     CdcWriteFailure = 0x1600,
-    /// See [`ErrorKind::CasWriteUnknown`].
+    /// A node sends [`ErrorKind::WriteTimeout`] instead.
     CasWriteUnknown = 0x1700,
     /// See [`ErrorKind::Syntax`].
     Syntax = 0x2000,
@@ -369,10 +354,6 @@ pub enum WriteType {
     BatchLog,
     /// A conditional write.
     Cas,
-    /// An update of a materialized view.
-    View,
-    /// Change data capture.
-    Cdc,
 }
 
 impl WriteType {
@@ -385,8 +366,6 @@ impl WriteType {
             Self::Counter => "COUNTER",
             Self::BatchLog => "BATCH_LOG",
             Self::Cas => "CAS",
-            Self::View => "VIEW",
-            Self::Cdc => "CDC",
         }
     }
 }

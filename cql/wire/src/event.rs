@@ -65,8 +65,6 @@ pub enum TopologyChange {
     NewNode,
     /// The node left.
     RemovedNode,
-    /// The node's tokens changed.
-    MovedNode,
 }
 
 /// A change in a node's liveness.
@@ -145,7 +143,6 @@ impl TopologyChange {
         match self {
             Self::NewNode => "NEW_NODE",
             Self::RemovedNode => "REMOVED_NODE",
-            Self::MovedNode => "MOVED_NODE",
         }
     }
 }

@@ -20,18 +20,17 @@
 //! the large one.
 //!
 //! Specification: native protocol v4, §2, and v5, §2.4. In v5 the segments have already been
-//! unwrapped. The codec works directly or through `tokio_util::codec::Framed`.
+//! unwrapped.
 
 use std::io;
 
 use bytes::{Buf, Bytes, BytesMut};
-use tokio_util::codec::{Decoder, Encoder};
+use tokio_util::codec::Decoder;
 
 use crate::compress::{Compression, CompressionError};
 use crate::error::ErrorReply;
 use crate::notation::Reader;
-use crate::request::{Request, RequestError, read_payload};
-use crate::value::Payload;
+use crate::request::{Request, RequestError, skip_payload};
 use crate::version::Version;
 
 /// The bit of the version byte that marks a reply.
@@ -85,8 +84,6 @@ pub struct Frame {
     pub version: Version,
     /// Whether the client requested tracing.
     pub is_traced: bool,
-    /// The custom payload.
-    pub payload: Payload,
     /// The request, or why it could not be decoded. The connection stays usable in both cases.
     pub request: Result<Request, RequestError>,
 }
@@ -122,8 +119,6 @@ pub enum FramingError {
     /// the client is admitted.
     #[error("frame declares a body of {bytes} bytes; the limit is {bytes_max}")]
     TooLong { bytes: usize, bytes_max: usize, stream: i16 },
-    #[error("connection ended within a frame")]
-    Truncated,
     #[error("connection failed: {kind}")]
     Io { kind: io::ErrorKind },
 }
@@ -143,7 +138,7 @@ impl FramingError {
             Self::NotARequest { stream }
             | Self::OtherVersion { stream, .. }
             | Self::TooLong { stream, .. } => Some((*stream, self.into())),
-            Self::Truncated | Self::Io { .. } => None,
+            Self::Io { .. } => None,
         }
     }
 }
@@ -241,15 +236,14 @@ impl FrameCodec {
     }
 
     fn read(&self, header: &Header, body: Bytes) -> Frame {
-        let mut payload = Payload::new();
         let request = self.unpack(header, body).and_then(|body| {
             let mut reader = Reader::new(&body);
             if header.has(flag::PAYLOAD) {
-                payload = read_payload(&mut reader)?;
+                skip_payload(&mut reader)?;
             }
             Request::read(header.opcode, header.version, &mut reader)
         });
-        Frame { payload, ..header.frame(request) }
+        header.frame(request)
     }
 
     fn unpack(&self, header: &Header, body: Bytes) -> Result<Bytes, RequestError> {
@@ -284,24 +278,6 @@ impl Decoder for FrameCodec {
         let body = src.split_to(header.length).freeze();
         leave_buffer_of_long_body(src, body.len());
         Ok(Some(self.read(&header, body)))
-    }
-
-    fn decode_eof(&mut self, src: &mut BytesMut) -> Result<Option<Frame>, FramingError> {
-        match self.decode(src)? {
-            None if src.is_empty() && self.unwanted_bytes == 0 => Ok(None),
-            None => Err(FramingError::Truncated),
-            frame => Ok(frame),
-        }
-    }
-}
-
-impl Encoder<BytesMut> for FrameCodec {
-    type Error = FramingError;
-
-    /// Appends one or more responses that a [`crate::ReplyWriter`] has encoded.
-    fn encode(&mut self, replies: BytesMut, dst: &mut BytesMut) -> Result<(), FramingError> {
-        dst.unsplit(replies);
-        Ok(())
     }
 }
 
@@ -357,7 +333,6 @@ impl Header {
             stream: self.stream,
             version: self.version,
             is_traced: self.has(flag::TRACED),
-            payload: Payload::new(),
             request,
         }
     }

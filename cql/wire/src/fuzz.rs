@@ -16,7 +16,7 @@ const ITERATIONS: usize = 100_000;
 
 /// Reads every part of a request and writes a response.
 fn serve(frame: &Frame, replies: &mut BytesMut) {
-    let writer = ReplyWriter::new(replies, frame.stream).with_payload(&frame.payload);
+    let writer = ReplyWriter::new(replies, frame.stream);
     match &frame.request {
         Ok(request) => {
             walk(request);

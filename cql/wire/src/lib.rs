@@ -66,5 +66,5 @@ pub use request::{
     RequestError, Startup, Statement,
 };
 pub use segment::{SegmentReader, SegmentWriter};
-pub use value::{BoundValue, Payload, Value, Values};
+pub use value::{BoundValue, Value, Values};
 pub use version::Version;

@@ -5,7 +5,7 @@
 //! is reserved first, and its length field is filled in last.
 //!
 //! ```text
-//! header  [tracing id]  [warnings]  [custom payload]  body
+//! header  [tracing id]  [warnings]  body
 //! ```
 //!
 //! Invariant: the buffer contains only complete frames. Dropping an unfinished writer removes its
@@ -13,8 +13,7 @@
 //!
 //! Specification: native protocol v4 and v5, §4.2.
 
-use bytes::{BufMut, Bytes, BytesMut};
-use bytestring::ByteString;
+use bytes::{BufMut, BytesMut};
 use uuid::Uuid;
 
 use crate::columns::Columns;
@@ -28,8 +27,8 @@ use crate::version::Version;
 /// The stream id of events.
 const EVENT_STREAM: i16 = -1;
 
-/// The maximum number of warnings, and of custom payload entries, in one response.
-const EXTRAS_MAX: usize = 64;
+/// The maximum number of warnings in one response.
+const WARNINGS_MAX: usize = 64;
 
 /// The kinds of `RESULT`.
 mod kind {
@@ -60,7 +59,6 @@ pub struct ReplyWriter<'a> {
     tracing_id: Option<Uuid>,
     warnings: &'a [String],
     known_columns: Option<&'a [u8]>,
-    payload: &'a [(ByteString, Option<Bytes>)],
 }
 
 impl<'a> ReplyWriter<'a> {
@@ -74,7 +72,6 @@ impl<'a> ReplyWriter<'a> {
             tracing_id: None,
             warnings: &[],
             known_columns: None,
-            payload: &[],
         }
     }
 
@@ -104,11 +101,6 @@ impl<'a> ReplyWriter<'a> {
     /// Adds warnings. At most 64 are sent.
     pub fn warned(self, warnings: &'a [String]) -> Self {
         Self { warnings, ..self }
-    }
-
-    /// Adds a custom payload. At most 64 entries are sent.
-    pub fn with_payload(self, payload: &'a [(ByteString, Option<Bytes>)]) -> Self {
-        Self { payload, ..self }
     }
 
     /// `READY`: `STARTUP` succeeded.
@@ -210,7 +202,7 @@ impl<'a> ReplyWriter<'a> {
         reply
     }
 
-    /// Writes the header with a placeholder length, then the tracing id, warnings and payload.
+    /// Writes the header with a placeholder length, then the tracing id and the warnings.
     fn open(self, opcode: u8) -> OpenReply<'a> {
         let begin = self.out.len();
         self.out.put_u8(REPLY | self.version.number());
@@ -222,10 +214,8 @@ impl<'a> ReplyWriter<'a> {
             self.out.put_slice(id.as_bytes());
         }
         if !self.warnings.is_empty() {
-            put_strings(self.out, at_most(EXTRAS_MAX, self.warnings));
-        }
-        if !self.payload.is_empty() {
-            put_payload(self.out, at_most(EXTRAS_MAX, self.payload));
+            let count = self.warnings.len().min(WARNINGS_MAX);
+            put_strings(self.out, &self.warnings[..count]);
         }
         OpenReply {
             out: self.out,
@@ -241,8 +231,7 @@ impl<'a> ReplyWriter<'a> {
     fn flags(&self) -> u8 {
         let traced = if self.tracing_id.is_some() { flag::TRACED } else { 0 };
         let warned = if self.warnings.is_empty() { 0 } else { flag::WARNED };
-        let payload = if self.payload.is_empty() { 0 } else { flag::PAYLOAD };
-        traced | warned | payload
+        traced | warned
     }
 }
 
@@ -314,21 +303,6 @@ impl RowsWriter<'_> {
         self.cells += 1;
         if self.reply.has_room_for(value.map_or(0, <[u8]>::len)) {
             put_bytes(self.reply.out, value);
-        }
-    }
-
-    /// Appends a cell whose bytes `write` appends directly to the output buffer.
-    pub fn cell_with(&mut self, write: impl FnOnce(&mut BytesMut)) {
-        self.cells += 1;
-        if !self.reply.has_room_for(0) {
-            return;
-        }
-        let length_at = self.reply.out.len();
-        self.reply.out.put_i32(0);
-        write(self.reply.out);
-        let bytes = self.reply.out.len() - length_at - size_of::<i32>();
-        if self.reply.has_room_for(0) {
-            put_count_at(self.reply.out, length_at, bytes);
         }
     }
 
@@ -481,22 +455,9 @@ fn put_columns(
     }
 }
 
-fn put_payload(out: &mut BytesMut, payload: &[(ByteString, Option<Bytes>)]) {
-    let count = u16::try_from(payload.len()).expect("at most `EXTRAS_MAX` entries are sent");
-    out.put_u16(count);
-    for (name, value) in payload {
-        put_string(out, name);
-        put_bytes(out, value.as_deref());
-    }
-}
-
 fn put_count_at(out: &mut BytesMut, at: usize, count: usize) {
     let count = i32::try_from(count).unwrap_or(i32::MAX);
     out[at..at + size_of::<i32>()].copy_from_slice(&count.to_be_bytes());
-}
-
-fn at_most<T>(count_max: usize, all: &[T]) -> &[T] {
-    &all[..all.len().min(count_max)]
 }
 
 #[cfg(test)]

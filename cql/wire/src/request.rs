@@ -34,7 +34,7 @@ use crate::event::EventKind;
 use crate::frame::opcode;
 use crate::login::AuthToken;
 use crate::notation::Reader;
-use crate::value::{Payload, Values};
+use crate::value::Values;
 use crate::version::Version;
 
 /// The maximum number of options in `STARTUP`. Drivers send about ten.
@@ -449,16 +449,14 @@ impl BatchStatement {
     }
 }
 
-/// Reads a custom payload, which comes before the body proper.
-pub(crate) fn read_payload(reader: &mut Reader<'_>) -> Result<Payload, RequestError> {
+/// Validates and skips a custom payload, which comes before the body proper.
+pub(crate) fn skip_payload(reader: &mut Reader<'_>) -> Result<(), RequestError> {
     let count = read_count(reader, "custom payload", PAYLOAD_ENTRIES_MAX)?;
-    let mut payload = Payload::new();
     for _ in 0..count {
-        let name = reader.text("name in a custom payload")?;
-        let value = reader.bytes("custom payload")?;
-        payload.push((name, value.map(|value| reader.share(value))));
+        reader.text("name in a custom payload")?;
+        reader.bytes("custom payload")?;
     }
-    Ok(payload)
+    Ok(())
 }
 
 fn read_events(reader: &mut Reader<'_>) -> Result<BTreeSet<EventKind>, RequestError> {

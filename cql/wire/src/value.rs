@@ -5,13 +5,9 @@
 //! value's bytes according to its marker's type.
 
 use bytes::Bytes;
-use bytestring::ByteString;
 
 use crate::notation::Reader;
 use crate::request::RequestError;
-
-/// A frame's custom payload in the order received: names with nullable values.
-pub type Payload = Vec<(ByteString, Option<Bytes>)>;
 
 /// The value bound to one marker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]

@@ -175,9 +175,6 @@ fn compressed_body_keeps_the_limit_of_a_plain_one() {
 fn custom_payload_comes_before_the_body() {
     let body = hex("0002 0001 61 00000002 0102 0001 62 ffffffff  00000003 555345");
     let frame = receive_one(&frame(opcode::PREPARE, flag::PAYLOAD, &body));
-    let payload: Payload =
-        vec![("a".into(), Some(Bytes::from_static(&[1, 2]))), ("b".into(), None)];
-    assert_eq!(frame.payload, payload);
     let Ok(Request::Prepare(prepare)) = frame.request else { panic!("{:?}", frame.request) };
     assert_eq!(prepare.text, "USE");
 }
@@ -187,21 +184,6 @@ fn custom_payload_is_limited() {
     let frame = receive_one(&frame(opcode::OPTIONS, flag::PAYLOAD, &hex("0041")));
     let error = RequestError::TooMany { field: "custom payload", count: 65, count_max: 64 };
     assert_eq!(frame.request, Err(error));
-}
-
-#[test]
-fn connection_may_end_between_frames_only() {
-    let mut src = BytesMut::from(&hex(OPTIONS_ON_7)[..]);
-    let mut codec = ready_codec();
-    assert!(codec.decode_eof(&mut src).unwrap().is_some());
-    assert_eq!(codec.decode_eof(&mut src), Ok(None));
-    src.put_u8(4);
-    assert_eq!(codec.decode_eof(&mut src), Err(FramingError::Truncated));
-    assert_eq!(FramingError::Truncated.reply(), None);
-
-    let mut long = BytesMut::from(&hex("04 00 0001 07 00100001 00")[..]);
-    assert!(codec.decode_eof(&mut long).unwrap().is_some());
-    assert_eq!(codec.decode_eof(&mut long), Err(FramingError::Truncated));
 }
 
 #[test]
@@ -222,14 +204,6 @@ fn long_frames_of_one_read_stay_where_they_are() {
     let second = src[one.len()..].as_ptr();
     assert!(codec.decode(&mut src).unwrap().is_some());
     assert_eq!(src.as_ptr(), second);
-}
-
-#[test]
-fn replies_pass_through_unchanged() {
-    let (mut codec, mut dst) = (ready_codec(), BytesMut::new());
-    codec.encode(BytesMut::from(&b"one"[..]), &mut dst).unwrap();
-    codec.encode(BytesMut::from(&b"two"[..]), &mut dst).unwrap();
-    assert_eq!(dst[..], b"onetwo"[..]);
 }
 
 proptest! {

@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 
+use bytes::Bytes;
 use cassandra_protocol::compression::Compression as OracleCompression;
 use cassandra_protocol::consistency::Consistency as OracleConsistency;
 use cassandra_protocol::frame::events as oracle;
@@ -185,11 +186,8 @@ proptest! {
             let paging_state = paging_state.as_deref();
             let head = RowsHead { columns: &columns, paging_state, skip_metadata: false };
             let mut writer = reply.compressed(compression).rows(&head);
-            for (at, cell) in rows.iter().flatten().enumerate() {
-                match cell {
-                    Some(cell) if at % 2 == 1 => writer.cell_with(|out| out.put_slice(cell)),
-                    cell => writer.cell(cell.as_deref()),
-                }
+            for cell in rows.iter().flatten() {
+                writer.cell(cell.as_deref());
             }
             writer.finish();
         });
@@ -260,33 +258,15 @@ proptest! {
     fn extras_are_what_we_wrote(
         id in of(any::<u128>()),
         warnings in prop::collection::vec(".{0,9}", 0..4),
-        payload in prop::collection::btree_map(".{0,9}", prop::collection::vec(any::<u8>(), 0..9), 0..4),
     ) {
-        let sent = payload.iter()
-            .map(|(name, value)| (ByteString::from(name.clone()), Some(Bytes::from(value.clone()))))
-            .collect::<Vec<_>>();
         let id = id.map(Uuid::from_u128);
-        let bytes =
-            written(|reply| reply.traced(id).warned(&warnings).with_payload(&sent).set_keyspace("ks"));
+        let bytes = written(|reply| reply.traced(id).warned(&warnings).set_keyspace("ks"));
+        let (envelope, _) = read(&bytes);
+        prop_assert_eq!((envelope.tracing_id, &envelope.warnings), (id, &warnings));
         let (extras, response) = read_scylla(&bytes);
-        prop_assert_eq!(extras.trace_id, id);
-        prop_assert_eq!(extras.warnings, warnings);
-        let read = extras.custom_payload.into_iter().flatten()
-            .map(|(name, value)| (name, value.to_vec()))
-            .collect::<std::collections::BTreeMap<_, _>>();
-        prop_assert_eq!(read, payload);
+        prop_assert_eq!((extras.trace_id, extras.warnings), (id, warnings));
         let Response::Result(ScyllaResult::SetKeyspace(keyspace)) = response else { panic!() };
         prop_assert_eq!(keyspace.keyspace_name, "ks");
-    }
-
-    #[test]
-    fn warnings_and_tracing_are_what_we_wrote(id: u128, warnings in prop::collection::vec(".{0,9}", 0..4)) {
-        let id = Uuid::from_u128(id);
-        let bytes = written(|reply| reply.traced(Some(id)).warned(&warnings).ready());
-        let (envelope, body) = read(&bytes);
-        prop_assert_eq!(envelope.tracing_id, Some(id));
-        prop_assert_eq!(envelope.warnings, warnings);
-        prop_assert_eq!(body, ResponseBody::Ready);
     }
 }
 
@@ -422,26 +402,6 @@ fn errors_with_names_are_what_we_wrote() {
     assert_eq!(read.arg_types, ["int", "text"]);
 }
 
-/// `cassandra-protocol` does not know these two codes.
-#[test]
-fn errors_of_version_5_keep_their_codes() {
-    for (kind, number) in [
-        (ErrorKind::CdcWriteFailure, 0x1600),
-        (
-            ErrorKind::CasWriteUnknown {
-                consistency: Consistency::Serial,
-                received: 1,
-                required: 2,
-            },
-            0x1700,
-        ),
-    ] {
-        let bytes = written(|reply| reply.error(&kind.into()));
-        let (_, Response::Error(read)) = read_scylla(&bytes) else { panic!() };
-        assert_eq!(read.error, DbError::Other(number));
-    }
-}
-
 #[test]
 fn write_types_are_known_to_drivers() {
     for (write_type, scylla) in [
@@ -451,8 +411,6 @@ fn write_types_are_known_to_drivers() {
         (WriteType::Counter, ScyllaWriteType::Counter),
         (WriteType::BatchLog, ScyllaWriteType::BatchLog),
         (WriteType::Cas, ScyllaWriteType::Cas),
-        (WriteType::View, ScyllaWriteType::View),
-        (WriteType::Cdc, ScyllaWriteType::Cdc),
     ] {
         assert_eq!(write_type.name(), scylla.as_str());
     }

@@ -3,7 +3,7 @@ use types::{Consistency, CqlType};
 use super::*;
 use crate::client::hex;
 use crate::columns::ColumnSpec;
-use crate::event::{Schema, StatusChange, TopologyChange};
+use crate::event::{Schema, StatusChange};
 
 fn written(write: impl FnOnce(ReplyWriter<'_>)) -> BytesMut {
     let mut out = BytesMut::new();
@@ -78,13 +78,6 @@ fn events_come_on_a_stream_of_their_own() {
         hex("84 00 ffff 0c 0000001c 000d 5354415455535f4348414e4745 0002 5550 \
              04 7f000002 00002352")
     );
-    out.clear();
-    ReplyWriter::event(
-        &mut out,
-        Version::V4,
-        &Event::Topology { change: TopologyChange::MovedNode, node },
-    );
-    assert!(out.windows(12).any(|window| window == b"\x00\x0aMOVED_NODE"));
 }
 
 #[test]
@@ -95,7 +88,7 @@ fn rows_byte_by_byte() {
         rows.cell(Some(&[0, 0, 0, 9]));
         rows.cell(None);
         rows.cell(None);
-        rows.cell_with(|out| out.put_slice(b"xy"));
+        rows.cell(Some(b"xy"));
         rows.finish();
     });
     assert_eq!(
@@ -153,22 +146,21 @@ fn prepared_byte_by_byte() {
 #[test]
 fn extras_come_in_the_order_of_the_protocol() {
     let warnings = ["careful".to_owned()];
-    let payload = [(ByteString::from("p"), None)];
     let reply = written(|reply| {
-        reply.with_payload(&payload).warned(&warnings).traced(Some(Uuid::from_u128(0x11))).void();
+        reply.warned(&warnings).traced(Some(Uuid::from_u128(0x11))).void();
     });
     assert_eq!(
         reply[..],
-        hex("84 0e 0007 08 00000028 00000000000000000000000000000011 \
-             0001 0007 6361726566756c 0001 0001 70 ffffffff 00000001")
+        hex("84 0a 0007 08 0000001f 00000000000000000000000000000011 \
+             0001 0007 6361726566756c 00000001")
     );
 }
 
 #[test]
-fn extras_are_limited() {
-    let warnings = vec!["w".to_owned(); EXTRAS_MAX + 1];
+fn warnings_are_limited() {
+    let warnings = vec!["w".to_owned(); WARNINGS_MAX + 1];
     let reply = written(|reply| reply.warned(&warnings).void());
-    assert_eq!(reply.len(), HEADER_BYTES + 2 + EXTRAS_MAX * 3 + 4);
+    assert_eq!(reply.len(), HEADER_BYTES + 2 + WARNINGS_MAX * 3 + 4);
 }
 
 #[test]
@@ -232,7 +224,6 @@ fn too_long_result_becomes_an_error() {
     let head_bytes = rows.body_bytes();
     rows.cell(Some(&huge));
     rows.cell(None);
-    rows.cell_with(|out| out.put_u8(1));
     assert_eq!(rows.body_bytes(), head_bytes, "nothing is written past the limit");
     rows.finish();
     assert_eq!(out[before..before + 5], hex("84 00 0002 00"));

@@ -273,7 +273,8 @@ fn cas_write_timeouts_include_the_contention_count() {
         write_type,
     };
     let length = |write_type| written(|reply| reply.error(&kind(write_type).into())).len();
-    assert_eq!(length(WriteType::Cas), length(WriteType::Cdc) + 2);
+    // The name `BATCH` is two bytes longer than `CAS`, and the count has two bytes.
+    assert_eq!(length(WriteType::Cas), length(WriteType::Batch));
 }
 
 #[test]
