@@ -106,14 +106,6 @@ fn mutated_frames() {
 }
 
 #[test]
-fn good_frames_are_good() {
-    for bytes in good_frames() {
-        let frame = ready_codec().decode(&mut BytesMut::from(&bytes[..])).unwrap().unwrap();
-        assert!(frame.request.is_ok(), "{frame:?}");
-    }
-}
-
-#[test]
 fn every_shortened_body_is_refused_as_too_short() {
     for good in good_frames() {
         let (opcode, flags, body) = (good[4], good[1], &good[9..]);

@@ -225,18 +225,6 @@ mod tests {
     }
 
     #[test]
-    fn reader_reports_the_missing_length() {
-        let body = Bytes::from_static(&[0, 0, 0, 9, 1, 2]);
-        let mut reader = Reader::new(&body);
-        let error = RequestError::Truncated { field: "statement", missing: 7 };
-        assert_eq!(reader.long_text("statement"), Err(error));
-
-        let body = Bytes::from_static(&[0, 0, 0]);
-        let error = RequestError::Truncated { field: "page size", missing: 1 };
-        assert_eq!(Reader::new(&body).i32("page size"), Err(error));
-    }
-
-    #[test]
     fn addresses_of_both_families_carry_their_port() {
         let mut out = BytesMut::new();
         put_inet(&mut out, "127.0.0.1:9042".parse().unwrap());

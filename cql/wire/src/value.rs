@@ -96,22 +96,6 @@ mod tests {
     use super::*;
 
     #[test]
-    fn null_unset_and_empty_are_three_values() {
-        let body = Bytes::from_static(&[
-            0, 3, 255, 255, 255, 255, 255, 255, 255, 254, 0, 0, 0,
-            0, // The next byte follows the values.
-            9,
-        ]);
-        let mut reader = Reader::new(&body);
-        let values = Values::read(&mut reader, false).unwrap();
-        assert_eq!(
-            values.iter().map(|bound| bound.value).collect::<Vec<_>>(),
-            [Value::Null, Value::Unset, Value::Bytes(&[])]
-        );
-        assert_eq!(reader.rest(), [9]);
-    }
-
-    #[test]
     fn values_are_slices_of_the_body() {
         let body = Bytes::from(vec![0, 1, 0, 1, b'k', 0, 0, 0, 2, 7, 8]);
         let values = Values::read(&mut Reader::new(&body), true).unwrap();

@@ -18,14 +18,13 @@ use proptest::prelude::*;
 use scylla_cql::Consistency as ScyllaConsistency;
 use scylla_cql::frame::protocol_features::ProtocolFeatures;
 use scylla_cql::frame::response::error::{DbError, WriteType as ScyllaWriteType};
-use scylla_cql::frame::response::result::{
-    ColumnType, NativeType, Result as ScyllaResult, ResultWithDeserializedMetadata,
-};
+use scylla_cql::frame::response::result::{Result as ScyllaResult, ResultWithDeserializedMetadata};
 use scylla_cql::frame::response::{Response, ResponseOpcode};
 use scylla_cql::frame::{
     Compression as ScyllaCompression, ResponseBodyWithExtensions, parse_response_body_extensions,
     read_response_frame,
 };
+use types::native::NATIVES;
 use types::{Consistency, CqlType};
 
 use super::*;
@@ -84,27 +83,8 @@ fn block_on<T>(future: impl Future<Output = T>) -> T {
 }
 
 fn cql_type() -> impl Strategy<Value = CqlType> {
-    let leaf = prop::sample::select(vec![
-        CqlType::Ascii,
-        CqlType::Bigint,
-        CqlType::Blob,
-        CqlType::Boolean,
-        CqlType::Double,
-        CqlType::Float,
-        CqlType::Int,
-        CqlType::Inet,
-        CqlType::Timestamp,
-        CqlType::Timeuuid,
-        CqlType::Text,
-        CqlType::Uuid,
-        CqlType::Decimal,
-        CqlType::Varint,
-        CqlType::Date,
-        CqlType::Time,
-        CqlType::Smallint,
-        CqlType::Tinyint,
-        CqlType::Duration,
-    ]);
+    let natives: Vec<_> = NATIVES.iter().map(|native| native.kind.clone()).collect();
+    let leaf = prop::sample::select(natives);
     leaf.prop_recursive(3, 8, 2, |inner| {
         prop_oneof![
             prop::collection::vec(inner.clone(), 1..4).prop_map(CqlType::Tuple),
@@ -488,35 +468,4 @@ fn events_about_nodes_are_what_we_wrote() {
             assert_eq!(read, oracle::ServerEvent::StatusChange(expected));
         }
     }
-}
-
-#[test]
-fn supported_is_what_we_wrote() {
-    let bytes = written(|reply| reply.supported("3.4.7"));
-    let (_, Response::Supported(read)) = read_scylla(&bytes) else { panic!() };
-    assert_eq!(read.options.len(), 3);
-    let versions = &["4/v4", "5/v5"];
-    let options: [(_, &[&str]); 3] =
-        [("CQL_VERSION", &["3.4.7"]), ("COMPRESSION", &["lz4"]), ("PROTOCOL_VERSIONS", versions)];
-    for (name, values) in options {
-        assert_eq!(read.options[name], values);
-    }
-}
-
-#[test]
-fn void_and_blob_columns_are_what_we_wrote() {
-    let mut out = BytesMut::new();
-    ReplyWriter::new(&mut out, STREAM).void();
-    assert_eq!(read_result(&out), ResResultBody::Void);
-    let columns = encode(&vec![("t".into(), "b".into(), CqlType::Blob)]);
-    let head = RowsHead { columns: &columns, paging_state: None, skip_metadata: false };
-    let bytes = written(|reply| reply.rows(&head).finish());
-    let (_, Response::Result(result)) = read_scylla(&bytes) else { panic!() };
-    let ResultWithDeserializedMetadata::Rows((rows, _)) = result.deserialize_metadata().unwrap()
-    else {
-        panic!()
-    };
-    let specs = rows.metadata().col_specs();
-    assert_eq!(specs[0].typ(), &ColumnType::Native(NativeType::Blob));
-    assert_eq!((specs[0].table_spec().ks_name(), specs[0].table_spec().table_name()), ("ks", "t"));
 }

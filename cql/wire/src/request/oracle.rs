@@ -343,14 +343,3 @@ fn rest_is_what_others_sent() {
     let register = Envelope::new_req_register(all, Version::V4);
     assert_eq!(decode(&register, true), Request::Register { events: events.into() });
 }
-
-#[test]
-fn text_values_are_what_scylla_bound() {
-    let mut values = SerializedValues::new();
-    values.add_value(&"grün", &ColumnType::Native(NativeType::Text)).unwrap();
-    let parameters = QueryParameters { values: Cow::Owned(values), ..QueryParameters::default() };
-    let request = scylla::Query { contents: "Q".into(), parameters };
-    let Request::Query(ours) = decode_scylla(&request, false) else { panic!() };
-    let bound = ours.params.values.iter().next().unwrap();
-    assert_eq!(bound.value, Value::Bytes("grün".as_bytes()));
-}

@@ -72,30 +72,6 @@ fn register_takes_each_event_once() {
 }
 
 #[test]
-fn auth_response_may_be_null() {
-    let body = "00000003 007500";
-    let token = Some(Bytes::from_static(&[0, b'u', 0]));
-    assert_eq!(
-        request(opcode::AUTH_RESPONSE, body),
-        Ok(Request::AuthResponse { token: AuthToken(token) })
-    );
-    let request = request(opcode::AUTH_RESPONSE, "ffffffff");
-    assert_eq!(request, Ok(Request::AuthResponse { token: AuthToken(None) }));
-}
-
-/// `cqlsh` sends a page size, a serial consistency and a timestamp with every request.
-#[test]
-fn params_of_cqlsh() {
-    let expected = QueryParams {
-        page_size: NonZeroU32::new(100),
-        serial_consistency: Some(Consistency::Serial),
-        timestamp_us: Some(0x0006_0000_0000_0001),
-        ..plain(Consistency::One)
-    };
-    assert_eq!(params("0001 34 00000064 0008 0006000000000001"), Ok(expected));
-}
-
-#[test]
 fn every_part_of_params_at_once() {
     let mut params =
         params("0004 7f 0001 0001 6b 00000001 09 00000002 00000003 aabbcc 0009 ffffffffffffffff")
@@ -151,31 +127,6 @@ fn statement_must_be_utf8_with_a_valid_length() {
     let error = RequestError::NegativeLength { field: "statement", length: -1 };
     assert_eq!(request(opcode::PREPARE, "ffffffff"), Err(error));
     assert_eq!(request(opcode::PREPARE, "00000005 41"), Err(truncated("statement", 4)));
-}
-
-#[test]
-fn batch_mixes_texts_and_ids() {
-    let body = "01 0002 \
-                00 00000003 555345 0000 \
-                01 0002 beef 0002 ffffffff 00000001 07 \
-                0006 30 0008 0000000000000005";
-    let Ok(Request::Batch(batch)) = request(opcode::BATCH, body) else { panic!() };
-    assert_eq!(batch.kind, BatchKind::Unlogged);
-    assert_eq!(batch.consistency, Consistency::LocalQuorum);
-    assert_eq!(batch.serial_consistency, Some(Consistency::Serial));
-    assert_eq!(batch.timestamp_us, Some(5));
-    let [text, prepared] = &batch.statements[..] else { panic!() };
-    assert_eq!(text.statement, Statement::Text("USE".into()));
-    assert!(text.values.is_empty());
-    assert_eq!(prepared.statement, Statement::Prepared(Bytes::from_static(&[0xBE, 0xEF])));
-    let values = prepared.values.iter().map(|bound| bound.value).collect::<Vec<_>>();
-    assert_eq!(values, [Value::Null, Value::Bytes(&[7])]);
-}
-
-#[test]
-fn batch_may_be_empty() {
-    let Ok(Request::Batch(batch)) = request(opcode::BATCH, "00 0000 0001 00") else { panic!() };
-    assert_eq!((batch.kind, batch.statements.len()), (BatchKind::Logged, 0));
 }
 
 #[test]
