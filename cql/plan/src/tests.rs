@@ -10,6 +10,7 @@ mod encoded;
 mod expiry;
 mod expressions;
 mod filters;
+mod functions;
 mod groups;
 mod indexes;
 mod lww;

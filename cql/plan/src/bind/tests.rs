@@ -136,8 +136,10 @@ fn functions_give_values_of_their_types() {
     }
     assert_eq!(called("uuid()", "uuid", &[]).unwrap().unwrap()[6] >> 4, 4);
     assert_eq!(called("now()", "uuid", &[]).unwrap().unwrap()[6] >> 4, 1);
-    let two = called("[uuid(), uuid()]", "list<uuid>", &[]).unwrap().unwrap();
-    assert_ne!(two[8..24], two[28..44]);
+    for list in ["[uuid(), uuid()]", "[now(), now()]"] {
+        let two = called(list, "list<uuid>", &[]).unwrap().unwrap();
+        assert_ne!(two[8..24], two[28..44], "{list}");
+    }
 }
 
 #[test]

@@ -350,127 +350,20 @@ mod tests {
 
     use super::*;
 
-    const OPERATORS: [(&str, Operator); 5] = [
-        ("+", Operator::Add),
-        ("-", Operator::Subtract),
-        ("*", Operator::Multiply),
-        ("/", Operator::Divide),
-        ("%", Operator::Remainder),
+    const OPERATORS: [Operator; 5] = [
+        Operator::Add,
+        Operator::Subtract,
+        Operator::Multiply,
+        Operator::Divide,
+        Operator::Remainder,
     ];
-
-    fn worth(left: (&str, &str), operator: &str, right: (&str, &str)) -> Result<String, String> {
-        let operator = OPERATORS.iter().find(|(sign, _)| *sign == operator).unwrap().1;
-        let kinds = [left.0, right.0].map(|kind| kind.parse::<CqlType>().unwrap());
-        let values = [(0, left.1), (1, right.1)]
-            .map(|(at, text)| Value::parse(&kinds[at], text).unwrap().encode(&kinds[at]).unwrap());
-        let gives = result(operator, &kinds[0], &kinds[1]).ok_or("not supported")?;
-        let value = arithmetic(operator, [&kinds[0], &kinds[1]], &gives, [&values[0], &values[1]])
-            .map_err(|error| error.to_string())?;
-        Ok(format!("{gives} {}", Value::decode(&gives, &value).unwrap().plain()))
-    }
-
-    #[test]
-    fn results_match_cassandra() {
-        for (left, operator, right, wanted) in [
-            (("int", "7"), "+", ("bigint", "10"), "bigint 17"),
-            (("int", "7"), "+", ("tinyint", "3"), "int 10"),
-            (("int", "7"), "+", ("float", "1.5"), "float 8.5"),
-            (("bigint", "7"), "+", ("float", "1.5"), "double 8.5"),
-            (("int", "7"), "/", ("double", "2.5"), "double 2.8"),
-            (("bigint", "10"), "*", ("decimal", "1.10"), "decimal 11.000"),
-            (("varint", "100"), "+", ("int", "7"), "varint 107"),
-            (("varint", "100"), "/", ("float", "8"), "decimal 12.5"),
-            (("int", "-7"), "/", ("int", "2"), "int -3"),
-            (("int", "-7"), "%", ("int", "2"), "int -1"),
-            (("double", "1"), "/", ("int", "0"), "double Infinity"),
-            (("decimal", "1.10"), "/", ("int", "3"), "decimal 0.36666666666666666666666666666667"),
-            (
-                ("decimal", "-2"),
-                "/",
-                ("decimal", "3"),
-                "decimal -0.66666666666666666666666666666667",
-            ),
-            (("decimal", "1e40"), "/", ("decimal", "4"), "decimal 2.5E+39"),
-            (("decimal", "5.5"), "%", ("decimal", "-2"), "decimal 1.5"),
-            (("date", "2020-01-31"), "-", ("duration", "2d"), "date 2020-01-29"),
-            (("text", "a"), "+", ("ascii", "b"), "text ab"),
-        ] {
-            assert_eq!(
-                worth(left, operator, right).as_deref(),
-                Ok(wanted),
-                "{left:?} {operator} {right:?}"
-            );
-        }
-    }
-
-    #[test]
-    fn undefined_operations_report_the_cause() {
-        for (left, operator, right, refusal) in [
-            (
-                ("varint", "1"),
-                "%",
-                ("int", "0"),
-                "the operation 'varint % int' failed: division by zero",
-            ),
-            (
-                ("decimal", "1"),
-                "/",
-                ("int", "0"),
-                "the operation 'decimal / int' failed: division by zero",
-            ),
-            (
-                ("tinyint", "-128"),
-                "/",
-                ("tinyint", "-1"),
-                "the operation 'tinyint / tinyint' failed: the result is out of the range of tinyint",
-            ),
-            (
-                ("bigint", "-9223372036854775808"),
-                "*",
-                ("bigint", "-9223372036854775808"),
-                "the operation 'bigint * bigint' failed: the result is out of the range of bigint",
-            ),
-            (
-                ("decimal", "1"),
-                "+",
-                ("decimal", "1e2000000000"),
-                "the operation 'decimal + decimal' failed: decimal of more than 65536 bytes",
-            ),
-            (("date", "2020-01-31"), "*", ("duration", "1d"), "not supported"),
-            (("int", "1"), "+", ("text", "1"), "not supported"),
-        ] {
-            assert_eq!(worth(left, operator, right).unwrap_err(), refusal);
-        }
-    }
-
-    #[test]
-    fn negation_flips_the_sign_or_reports_overflow() {
-        for (kind, number, wanted) in [
-            ("int", "7", Ok("-7")),
-            ("double", "0.0", Ok("-0.0")),
-            ("decimal", "1.50", Ok("-1.50")),
-            ("varint", "-1", Ok("1")),
-            (
-                "tinyint",
-                "-128",
-                Err("the operation '-tinyint' failed: the result is out of the range of tinyint"),
-            ),
-        ] {
-            let kind: CqlType = kind.parse().unwrap();
-            let bytes = Value::parse(&kind, number).unwrap().encode(&kind).unwrap();
-            let shown = negated(&kind, &bytes)
-                .map(|bytes| Value::decode(&kind, &bytes).unwrap().to_string())
-                .map_err(|error| error.to_string());
-            assert_eq!(shown, wanted.map(str::to_owned).map_err(str::to_owned));
-        }
-    }
 
     proptest! {
         #[test]
         fn nothing_panics(
             at in 0..OPERATORS.len(), left: i64, right: i64, scales: (i32, i32), near: bool,
         ) {
-            let operator = OPERATORS[at].1;
+            let operator = OPERATORS[at];
             let kinds = [CqlType::Bigint, CqlType::Double, CqlType::Varint, CqlType::Decimal];
             let scale = |scale: i32| if near { scale % 50 } else { scale };
             let number = |kind: &CqlType, number: i64, of: i32| match kind {

@@ -127,35 +127,3 @@ fn rounded(number: Decimal) -> Decimal {
     let away = if unscaled < BigInt::default() { unscaled - half } else { unscaled + half };
     Decimal { unscaled: away / power, scale: 0 }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn numbers_keep_their_types() {
-        for (math, kind, number, wanted) in [
-            (Math::Abs, "int", "-7", "7"),
-            (Math::Abs, "decimal", "-1.50", "1.50"),
-            (Math::Abs, "double", "-0.5", "0.5"),
-            (Math::Exp, "int", "2", "7"),
-            (Math::Log10, "bigint", "1000", "3"),
-            (Math::Log, "double", "1", "0.0"),
-            (Math::Round, "double", "2.5", "3.0"),
-            (Math::Round, "double", "-2.5", "-2.0"),
-            (Math::Round, "double", "4503599627370497", "4503599627370497.0"),
-            (Math::Round, "decimal", "-2.5", "-3"),
-            (Math::Round, "decimal", "0.04", "0"),
-            (Math::Round, "varint", "12", "12"),
-            (Math::Log10, "varint", "10", "1"),
-            (Math::Exp, "decimal", "10", "22026.465794806716516957900645284"),
-        ] {
-            let kind: CqlType = kind.parse().unwrap();
-            let bytes = Value::parse(&kind, number).unwrap().encode(&kind).unwrap();
-            let result = Value::decode(&kind, &math.of(&kind, &bytes).unwrap()).unwrap();
-            assert_eq!(result.plain().to_string(), wanted, "{math:?} of {number}");
-        }
-        let zero = Value::Varint(BigInt::default()).encode(&CqlType::Varint).unwrap();
-        assert!(Math::Log.of(&CqlType::Varint, &zero).is_err());
-    }
-}

@@ -64,33 +64,3 @@ fn float(plain: &str, number: f64, scientific: impl Fn() -> String) -> String {
         None => text,
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use types::CqlType;
-
-    use super::*;
-
-    #[test]
-    fn text_functions_match_java() {
-        for (kind, literal, wanted) in [
-            ("timestamp", "1969-12-31 12:00:00+0000", "1969-12-31T12:00:00.000Z"),
-            ("double", "12345678", "1.2345678E7"),
-            ("double", "-0.0009", "-9.0E-4"),
-            ("double", "1e20", "1.0E20"),
-            ("double", "9999999.5", "9999999.5"),
-            ("double", "0.001", "0.001"),
-            ("double", "-0.0", "-0.0"),
-            ("double", "NaN", "NaN"),
-            ("float", "1.5e10", "1.5E10"),
-            ("inet", "::1", "0:0:0:0:0:0:0:1"),
-            ("inet", "1.2.3.4", "1.2.3.4"),
-            ("date", "2020-02-29", "2020-02-29"),
-            ("int", "-7", "-7"),
-        ] {
-            let kind: CqlType = kind.parse().unwrap();
-            assert_eq!(text(&Value::parse(&kind, literal).unwrap()), wanted, "{literal}");
-        }
-        assert_eq!(text(&Value::Date(i32::MAX)), "+5881580-07-11");
-    }
-}

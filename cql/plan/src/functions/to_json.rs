@@ -239,11 +239,6 @@ fn invalid(source: ValueError) -> PlanError {
 mod tests {
     use super::*;
 
-    fn shown(kind: &CqlType, value: &Value) -> String {
-        let json = json(kind, Some(&value.encode(kind).unwrap()), &Budget::of_values(1_000));
-        String::from_utf8(json.unwrap()).unwrap()
-    }
-
     #[test]
     fn the_budget_is_checked_against_the_exact_length() {
         let text = Some(&b"a\"\x1f"[..]);
@@ -253,33 +248,11 @@ mod tests {
     }
 
     #[test]
-    fn values_are_spelled_as_cassandra_spells_them() {
-        for (kind, literal, wanted) in [
-            ("text", "say \"hi\" \\ é\t\u{1}", "\"say \\\"hi\\\" \\\\ é\\t\\u0001\""),
-            ("double", "1e20", "1.0E20"),
-            ("double", "100", "100.0"),
-            ("double", "NaN", "null"),
-            ("float", "0.1", "0.1"),
-            ("decimal", "1E+5", "1E+5"),
-            ("varint", "123456789012345678901234567890", "123456789012345678901234567890"),
-            ("timestamp", "2020-01-02 03:04:05.678Z", "\"2020-01-02 03:04:05.678Z\""),
-            ("time", "03:04:05.6", "\"03:04:05.600000000\""),
-            ("inet", "::1", "\"0:0:0:0:0:0:0:1\""),
-            ("blob", "0x00ff", "\"0x00ff\""),
-            ("duration", "1mo2d3h", "\"1mo2d3h\""),
-            ("boolean", "true", "true"),
-        ] {
-            let kind: CqlType = kind.parse().unwrap();
-            assert_eq!(shown(&kind, &Value::parse(&kind, literal).unwrap()), wanted);
-        }
-        let map = |key: Value| Value::Map(vec![(key, Value::Int(2))]);
-        let kind = |text: &str| text.parse::<CqlType>().unwrap();
-        assert_eq!(shown(&kind("map<int, int>"), &map(Value::Int(1))), r#"{"1": 2}"#);
-        let short = map(Value::Tuple(vec![Some(Value::Text("a".to_owned()))]));
-        let of_tuples = kind("map<frozen<tuple<text, int>>, int>");
-        assert_eq!(shown(&of_tuples, &short), r#"{"[\"a\", null]": 2}"#);
-        let names = ["k", "Cased"].map(str::to_owned);
-        let row = row(&names, &[b"1", b"null"], &Budget::of_values(1_000)).unwrap();
-        assert_eq!(row, br#"{"k": 1, "\"Cased\"": null}"#);
+    fn a_short_tuple_is_filled_with_nulls() {
+        let kind: CqlType = "map<frozen<tuple<text, int>>, int>".parse().unwrap();
+        let short = Value::Tuple(vec![Some(Value::Text("a".to_owned()))]);
+        let map = Value::Map(vec![(short, Value::Int(2))]).encode(&kind).unwrap();
+        let shown = json(&kind, Some(&map), &Budget::of_values(1_000)).unwrap();
+        assert_eq!(shown, br#"{"[\"a\", null]": 2}"#);
     }
 }

@@ -55,28 +55,3 @@ fn numbers(kind: &CqlType, value: &[u8]) -> Result<Vec<f64>, PlanError> {
     };
     Ok(each.into_iter().filter_map(Number::of).map(Number::float).collect())
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn similarity_functions_compare_vectors() {
-        let kind: CqlType = "list<float>".parse().unwrap();
-        let vector = |numbers: &[f32]| {
-            let numbers = numbers.iter().map(|number| Value::Float(*number)).collect();
-            Some(Value::List(numbers).encode(&kind).unwrap())
-        };
-        let of = |id, one: &[f32], other: &[f32]| {
-            let found =
-                similarity(id, &[kind.clone(), kind.clone()], &[vector(one), vector(other)]);
-            found.map(|found| f32::from_be_bytes(found.unwrap().try_into().unwrap()))
-        };
-        assert_eq!(of(FunctionId::SimilarityCosine, &[1.0, 2.0], &[2.0, 4.0]), Ok(1.0));
-        assert_eq!(of(FunctionId::SimilarityCosine, &[1.0, 0.0], &[0.0, 4.0]), Ok(0.5));
-        assert_eq!(of(FunctionId::SimilarityDotProduct, &[1.0, 0.0], &[-1.0, 0.0]), Ok(0.0));
-        assert_eq!(of(FunctionId::SimilarityEuclidean, &[1.0, 0.0], &[1.0, 1.0]), Ok(0.5));
-        assert!(of(FunctionId::SimilarityCosine, &[0.0], &[1.0]).is_err());
-        assert!(of(FunctionId::SimilarityEuclidean, &[0.0], &[1.0, 1.0]).is_err());
-    }
-}

@@ -17,7 +17,7 @@ fn stored(fixture: &Fixture) -> Siblings {
     row(2, vec![of(1, b"old", 5), of(2, b"new", 7)])
 }
 
-fn try_show(selected: &str, sent: &[Sent<'_>]) -> Result<DecodedResult, PlanError> {
+pub(super) fn try_show(selected: &str, sent: &[Sent<'_>]) -> Result<DecodedResult, PlanError> {
     let fixture = Fixture::new();
     let text = format!("SELECT {selected} FROM t WHERE k = 3 - 2");
     let Plan::ReadRow(plan) = fixture.plan_with(&text, sent)? else { panic!("{text}") };
