@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::num::{NonZeroU32, NonZeroU64};
-use std::str::FromStr;
 use std::sync::{Arc, LazyLock};
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
@@ -19,6 +18,7 @@ use schema::{
     ReplicaMutation, RowChange, RowCopy, RowKey, Secret, Secrets, Snapshot, Table,
 };
 use tokio_util::codec::Decoder;
+use types::native::NATIVES;
 use types::{Consistency, CqlType};
 use uuid::Uuid;
 
@@ -377,40 +377,20 @@ fn read_bytes(body: &mut Bytes) -> Option<Vec<u8>> {
 }
 
 fn read_type(body: &mut Bytes) -> CqlType {
-    let simple = match body.get_u16() {
-        0x01 => "ascii",
-        0x02 => "bigint",
-        0x03 => "blob",
-        0x04 => "boolean",
-        0x05 => return CqlType::counter(),
-        0x06 => "decimal",
-        0x07 => "double",
-        0x08 => "float",
-        0x09 => "int",
-        0x0B => "timestamp",
-        0x0C => "uuid",
-        0x0D => "text",
-        0x0E => "varint",
-        0x0F => "timeuuid",
-        0x10 => "inet",
-        0x11 => "date",
-        0x12 => "time",
-        0x13 => "smallint",
-        0x14 => "tinyint",
-        0x15 => "duration",
-        0x31 => {
-            let fields = body.get_u16();
-            return CqlType::Tuple((0..fields).map(|_| read_type(body)).collect());
-        }
-        0x20 => return CqlType::List(Box::new(read_type(body))),
+    match body.get_u16() {
+        0x05 => CqlType::counter(),
+        0x20 => CqlType::List(Box::new(read_type(body))),
         0x21 => {
             let key = Box::new(read_type(body));
-            return CqlType::Map(key, Box::new(read_type(body)));
+            CqlType::Map(key, Box::new(read_type(body)))
         }
-        0x22 => return CqlType::Set(Box::new(read_type(body))),
-        other => panic!("type {other:#x}"),
-    };
-    CqlType::from_str(simple).unwrap()
+        0x22 => CqlType::Set(Box::new(read_type(body))),
+        0x31 => {
+            let fields = body.get_u16();
+            CqlType::Tuple((0..fields).map(|_| read_type(body)).collect())
+        }
+        code => NATIVES.iter().find(|native| native.code == code).unwrap().kind.clone(),
+    }
 }
 
 /// Formats bytes as hexadecimal.

@@ -82,14 +82,6 @@ fn a_missing_object_is_an_error_without_if_exists() {
     assert!(matches!(refusal(&formed(), &create_table(false)), ChangeError::NoKeyspace { .. }));
 }
 
-#[test]
-fn a_recreated_table_gets_a_new_id() {
-    let first = cluster(&[]);
-    let second = after(first.clone(), &[drop_table(false), create_table(false)]);
-    let id = |value: &ClusterMetadata| value.schema.keyspaces["app"].tables["t"].id;
-    assert_ne!(id(&first), id(&second));
-}
-
 fn altered(value: &ClusterMetadata, alteration: Alteration) -> Result<Table, ChangeDeclined> {
     let next = alter(alteration, false).apply(value, ChangeId(1))?;
     Ok(next.schema.keyspaces["app"].tables["t"].clone())

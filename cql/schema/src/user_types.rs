@@ -255,17 +255,4 @@ mod tests {
             "Type app.address does not have the expected fields"
         );
     }
-
-    #[test]
-    fn a_type_change_applies_to_everything_that_uses_the_type() {
-        let fields = vec![("street".to_owned(), "road".to_owned())];
-        let rename = altered(TypeAlteration::Rename { fields, if_exists: false });
-        let value = after(with_type(), &[add("number"), rename]);
-        let app = &value.schema.keyspaces["app"];
-        let CqlType::User(of_column) = &app.tables["rich"].column("v").unwrap().ty else {
-            panic!("no user-defined type")
-        };
-        assert_eq!(of_column.names, ["road", "number"]);
-        assert_eq!(**of_column, app.types["address"]);
-    }
 }

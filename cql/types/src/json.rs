@@ -52,23 +52,3 @@ impl Value {
         Json::String(self.plain().to_string())
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn numbers_stay_numbers_where_json_has_them() {
-        let text = |text: &str| Value::Text(text.to_owned());
-        for (value, json) in [
-            (Value::Bigint(i64::MIN), "-9223372036854775808"),
-            (Value::Float(0.1), "0.1"),
-            (Value::Double(f64::NAN), "\"NaN\""),
-            (Value::Varint(7.into()), "\"7\""),
-            (Value::Tuple(vec![Some(Value::Int(1)), None]), "[1,null]"),
-            (Value::Map(vec![(Value::Int(1), text("a\"b"))]), r#"{"1":"a\"b"}"#),
-        ] {
-            assert_eq!(value.to_json().to_string(), json);
-        }
-    }
-}

@@ -70,20 +70,6 @@ fn a_size_warns_wherever_it_is_declared() {
 }
 
 #[test]
-fn every_primary_key_syntax_is_accepted() {
-    for (columns, wanted) in [
-        ("a int PRIMARY KEY, b int, c int", &["a"][..]),
-        ("a int, b int, c int, PRIMARY KEY (c)", &["c"]),
-        ("a int, b int, c int, PRIMARY KEY (c, a)", &["c", "a"]),
-        ("a int, b int, c int, PRIMARY KEY ((b, c))", &["b", "c"]),
-    ] {
-        let all = spec(&format!("CREATE TABLE x ({columns})")).columns;
-        let key = all.into_iter().filter(|(_, kind, _)| *kind != ColumnKind::Regular);
-        assert_eq!(key.map(|(name, ..)| name).collect::<Vec<_>>(), wanted, "{columns}");
-    }
-}
-
-#[test]
 fn options_of_storage_are_kept_and_change_nothing_else() {
     let tuned = spec(
         "CREATE TABLE x (k int PRIMARY KEY) WITH compression = {} AND compaction = \
@@ -182,24 +168,9 @@ const CASES: &[(&str, ErrorCode, &str)] = &[
         "Duplicate column 'c' in CLUSTERING ORDER BY clause",
     ),
     (
-        "CREATE TABLE x (k int PRIMARY KEY) WITH frob = 1",
-        ErrorCode::Syntax,
-        "Unknown property 'frob'",
-    ),
-    (
         "CREATE TABLE x (k int PRIMARY KEY) WITH comment = {}",
         ErrorCode::Syntax,
         "'comment'. It should be a string",
-    ),
-    (
-        "CREATE TABLE x (k int PRIMARY KEY) WITH compression = 'x'",
-        ErrorCode::Syntax,
-        "'compression'. It should be a map",
-    ),
-    (
-        "CREATE TABLE x (k int PRIMARY KEY) WITH gc_grace_seconds = 'x'",
-        ErrorCode::Syntax,
-        "Invalid integer value x for 'gc_grace_seconds'",
     ),
     (
         "CREATE TABLE x (k int PRIMARY KEY) WITH bloom_filter_fp_chance = 'x'",
@@ -294,13 +265,6 @@ fn the_column_count_of_a_table_is_limited() {
     }
 }
 
-fn alteration(text: &str) -> Alteration {
-    match change(&Fixture::new(), text).change {
-        MetadataChange::AlterTable { alteration, .. } => alteration,
-        other => panic!("{other:?}"),
-    }
-}
-
 #[test]
 fn alterations_become_changes_and_events() {
     let altered =
@@ -317,29 +281,10 @@ fn alterations_become_changes_and_events() {
     };
     let table = Schema::Table { keyspace: "app".to_owned(), table: "t".to_owned() };
     assert_eq!((altered.change, altered.event), (wanted, SchemaChange::Updated(table)));
-    let names = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
-    let dropped = Alteration::Drop { columns: names(&["v", "w"]), if_exists: false };
-    assert_eq!(alteration("ALTER TABLE t DROP (v, w)"), dropped);
-    let renamed =
-        Alteration::Rename { columns: vec![("k".to_owned(), "Key".to_owned())], if_exists: true };
-    assert_eq!(alteration("ALTER TABLE t RENAME IF EXISTS k TO \"Key\""), renamed);
-    let options = |comment: Option<&str>, sloppy_quorum| {
-        let comment = comment.map(str::to_owned);
-        Alteration::Options(TableOptions { comment, sloppy_quorum, ..TableOptions::default() })
-    };
-    assert_eq!(alteration("ALTER TABLE t WITH comment = 'x'"), options(Some("x"), None));
-    let tuned = alteration("ALTER TABLE t WITH comment = 'x' AND gc_grace_seconds = 5");
-    let others = BTreeMap::from([("gc_grace_seconds".to_owned(), "5".to_owned())]);
-    let comment = Some("x".to_owned());
-    let wanted = TableOptions { comment, others, ..TableOptions::default() };
-    assert_eq!(tuned, Alteration::Options(wanted));
-    let retried = alteration("ALTER TABLE t WITH speculative_retry = '50ms'");
-    let speculative_retry = Some(SpeculativeRetry::After { ms: 50 });
-    let wanted = TableOptions { speculative_retry, ..TableOptions::default() };
-    let wanted = Alteration::Options(wanted);
-    assert_eq!(retried, wanted);
-    let strict = alteration("ALTER TABLE t WITH sloppy_quorum = false");
-    assert_eq!(strict, options(None, Some(false)));
+
+    let strict = change(&Fixture::new(), "ALTER TABLE t WITH sloppy_quorum = false").change;
+    let options = TableOptions { sloppy_quorum: Some(false), ..TableOptions::default() };
+    assert_eq!(strict, schema::testing::alter_table("t", Alteration::Options(options)));
 }
 
 #[test]

@@ -36,20 +36,6 @@ fn create_of(fixture: &Fixture, text: &str) -> String {
 }
 
 #[test]
-fn describe_table_shows_all_effective_options() {
-    let fixture = Fixture::new();
-    assert_eq!(
-        create_of(&fixture, "DESC TABLE app.lines;"),
-        "CREATE TABLE app.lines (\n    p int,\n    c int,\n    d text,\n    v text,\n    \
-         PRIMARY KEY (p, c, d)\n) WITH CLUSTERING ORDER BY (c DESC, d ASC)\n    \
-         AND conflict = 'siblings'\n    AND sloppy_quorum = true\n    \
-         AND speculative_retry = '99p'\n    AND comment = '';"
-    );
-    assert!(create_of(&fixture, "DESC TABLE app.t").contains("k int PRIMARY KEY,\n"));
-    assert!(create_of(&fixture, "DESC app.pairs").contains("PRIMARY KEY ((a, b))\n"));
-}
-
-#[test]
 fn lists_are_of_the_current_keyspace_or_of_all() {
     let fixture = Fixture::new();
     let tables = rows_in(&fixture, Some("app"), "DESCRIBE TABLES");

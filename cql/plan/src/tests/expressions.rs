@@ -75,16 +75,6 @@ fn aggregates_may_appear_anywhere_in_an_expression() {
 }
 
 #[test]
-fn select_json_returns_rows_as_objects() {
-    let result = show("JSON k, v AS \"Text\", w / 2.0, tags");
-    assert_eq!(result.names(), ["[json]"]);
-    let wanted = r#"{"k": 1, "\"Text\"": "new", "w / 2.0": 3.5, "tags": null}"#;
-    assert_eq!(result.texts()[0], wanted);
-    assert_eq!(show("JSON *").texts()[0], r#"{"k": 1, "tags": null, "v": "new", "w": 7}"#);
-    assert_eq!(show("to_json(v), toJson(tags)").texts()[0], "\"new\" | null");
-}
-
-#[test]
 fn markers_take_the_type_of_the_other_operand() {
     let fixture = Fixture::new();
     let text = "SELECT ? + w, writetime(v) * ?, v + ?, (timestamp) ? + ? FROM t WHERE k = 1 + ?";

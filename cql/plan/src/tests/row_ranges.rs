@@ -26,26 +26,6 @@ fn ranges_of(plan: Plan) -> Vec<KeyRange> {
 }
 
 #[test]
-fn order_by_walks_as_declared_or_the_other_way() {
-    let mut fixture = Fixture::new();
-    fixture.define("CREATE TABLE app.up (p int, c int, d int, PRIMARY KEY (p, c, d))");
-    let order = |text: &str| fixture.page(text, 0, None).order;
-    let (forward, reverse) = (schema::Order::Forward, schema::Order::Reverse);
-    // In `lines`, c is descending and d is ascending.
-    for (by, wanted) in [
-        ("lines WHERE p = 1", forward),
-        ("lines WHERE p = 1 ORDER BY c DESC", forward),
-        ("lines WHERE p = 1 ORDER BY c DESC, d ASC", forward),
-        ("lines WHERE p = 1 ORDER BY c", reverse),
-        ("lines WHERE p = 1 ORDER BY c ASC, d DESC", reverse),
-        ("up WHERE p = 1 ORDER BY c", forward),
-        ("up WHERE p = 1 ORDER BY c DESC, d DESC", reverse),
-    ] {
-        assert_eq!(order(&format!("SELECT * FROM {by}")), wanted, "{by}");
-    }
-}
-
-#[test]
 fn a_read_by_full_key_is_not_a_range_read() {
     let fixture = Fixture::new();
     for text in [

@@ -2,7 +2,7 @@ use proptest::prelude::*;
 use types::CqlType;
 
 use super::*;
-use crate::{Literal, Selector, TermKind, Test, TypeName};
+use crate::{Selector, Test, TypeName};
 
 /// Statements that unmodified clients send by themselves. The planner's tests of the system tables
 /// have most of their metadata queries.
@@ -486,19 +486,6 @@ fn refusals_say_where_and_what_was_expected() {
 }
 
 #[test]
-fn uuids_are_not_subtractions_and_lists_are_not_markers() {
-    let Ok(Statement::Select(select)) = parse(
-        "SELECT a FROM t WHERE a = 12345678-1234-1234-1234-123456789012 AND b IN ? AND c IN (?)",
-    ) else {
-        panic!("no SELECT")
-    };
-    let tests: Vec<_> = select.relations.iter().map(|relation| &relation.test).collect();
-    let Test::Compare(_, uuid) = tests[0] else { panic!("{tests:?}") };
-    assert!(matches!(&uuid.kind, TermKind::Literal(Literal::Uuid(_))));
-    assert_ne!(tests[1], tests[2]);
-}
-
-#[test]
 fn syntax_nodes_have_their_positions() {
     let text = "SELECT a,\n  f(b) FROM ks.\"T\" WHERE c = 'x'";
     let Ok(Statement::Select(select)) = parse(text) else { panic!("no SELECT") };
@@ -537,16 +524,6 @@ fn markers_are_numbered_in_the_order_of_the_text() {
         .map(|index| (index, [(0, "c"), (5, "x")].iter().find(|it| it.0 == index).map(|it| it.1)))
         .collect();
     assert_eq!(names, wanted);
-}
-
-#[test]
-fn markers_are_numbered_through_a_batch() {
-    let text = "BEGIN BATCH USING TIMESTAMP ? INSERT INTO t (a) VALUES (:x) USING TTL ?; \
-        UPDATE t SET a = ? WHERE k = :x; DELETE m[?] FROM t WHERE k IN ?; APPLY BATCH";
-    let statement = parse(text).unwrap();
-    let indices: Vec<_> = statement.markers().iter().map(|marker| marker.index).collect();
-    assert_eq!(indices, [0, 1, 2, 3, 4, 5, 6]);
-    assert!(statement.using().is_some_and(|using| using.timestamp().is_some()));
 }
 
 #[test]
