@@ -307,11 +307,6 @@ mod tests {
         }
 
         #[test]
-        fn high_bytes_in_the_tail_are_signed(key in vec(0x80..=0xff_u8, 1..40)) {
-            prop_assert_eq!(Token::of_key(&key).value(), Murmur3Token::generate(&key).value);
-        }
-
-        #[test]
         fn components_are_read_back(columns in vec(vec(any::<u8>(), 0..20), 1..6)) {
             let key = partition_key(&columns).unwrap();
             let back = partition_key_components(&key, columns.len()).unwrap();

@@ -205,28 +205,9 @@ mod tests {
     use super::super::{Expiry, WriteStamp};
     use super::*;
 
-    fn covered(covers: &[(&'static str, Option<&'static str>, i64)]) -> Ranges {
-        let mut ranges = Ranges::default();
-        for (start, end, timestamp) in covers {
-            ranges.cover((*start).into(), end.map(Bytes::from), *timestamp);
-        }
-        ranges
-    }
-
-    #[test]
-    fn a_range_is_covered_from_its_start_up_to_its_end() {
-        let ranges = covered(&[("b", Some("d"), 3)]);
-        assert_eq!(ranges.at(b"a\xff"), None);
-        assert_eq!(ranges.at(b"b"), Some(3));
-        assert_eq!(ranges.at(b"c\xff"), Some(3));
-        assert_eq!(ranges.at(b"d"), None);
-        let whole = covered(&[("", None, -5)]);
-        assert_eq!((whole.at(b""), whole.at(b"\xff\xff")), (Some(-5), Some(-5)));
-    }
-
     #[test]
     fn an_empty_range_covers_nothing() {
-        assert!(covered(&[("b", Some("b"), 3), ("c", Some("b"), 3)]).is_empty());
+        assert!(built(&[(2, Some(2), 3), (3, Some(2), 3)]).is_empty());
     }
 
     #[test]

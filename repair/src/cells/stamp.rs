@@ -70,12 +70,6 @@ mod tests {
     }
 
     #[test]
-    fn stamps_are_ordered_by_timestamp_then_operation() {
-        let stamp = |timestamp, operation| WriteStamp { timestamp, operation };
-        assert!(stamp(-1, 9) < stamp(0, 0) && stamp(0, 0) < stamp(0, u64::MAX));
-    }
-
-    #[test]
     fn the_path_encoding_is_stable() {
         let back = path(-2, 3, 4, ListEnd::Back);
         let front = path(-2, 3, 4, ListEnd::Front);

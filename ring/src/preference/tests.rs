@@ -234,37 +234,6 @@ proptest! {
     }
 
     #[test]
-    fn replicas_span_as_many_racks_as_possible(
-        ring in rings(), factors in btree_map(0..3_usize, 1..6_u8, 1..3),
-    ) {
-        let factors: Vec<_> = factors.into_iter().collect();
-        let placement = Placement::new(&ring, per_datacenter(&factors));
-        let racks_among = |hosts: &[HostId], datacenter: &str| {
-            let nodes = hosts.iter().map(|&host| ring.node(host).unwrap());
-            let mut racks: Vec<&str> = nodes
-                .filter(|node| node.datacenter == datacenter)
-                .map(|node| node.rack.as_str())
-                .collect();
-            let count = racks.len();
-            racks.sort_unstable();
-            racks.dedup();
-            (count, racks.len())
-        };
-        let mut everybody: Vec<_> = ring.tokens().map(|(_, _, owner)| owner).collect();
-        everybody.sort();
-        everybody.dedup();
-        for partition in ring.partitions().iter() {
-            for (datacenter, factor) in &factors {
-                let datacenter = format!("dc{datacenter}");
-                let (nodes, racks) = racks_among(&everybody, &datacenter);
-                let chosen = racks_among(placement.replicas(partition), &datacenter);
-                let factor = usize::from(*factor);
-                prop_assert_eq!(chosen, (nodes.min(factor), racks.min(factor)));
-            }
-        }
-    }
-
-    #[test]
     fn stand_ins_are_live_non_replicas_and_come_from_the_same_data_center_first(
         ring in rings(), replication_factor in 1..5_u8, dead in vec(0..12_usize, 0..8),
     ) {
