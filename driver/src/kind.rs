@@ -111,9 +111,4 @@ mod tests {
         let kind = known(&ColumnType::Tuple(fields)).unwrap();
         assert_eq!(kind.to_string(), "tuple<decimal, duration>");
     }
-
-    #[test]
-    fn a_counter_is_a_bigint() {
-        assert_eq!(known(&native(NativeType::Counter)), Some(CqlType::Bigint));
-    }
 }

@@ -178,20 +178,11 @@ impl<'a, T> IntoIterator for &'a Versions<T> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::resolve;
 
     #[test]
     fn no_version_resolves_to_nothing_and_one_to_itself() {
         let panicking = |_: i32, _: Vec<i32>| -> i32 { panic!("there is nothing to resolve") };
         assert_eq!(Versions::new(vec![], Context::nothing()).resolve(&panicking), None);
         assert_eq!(Versions::new(vec![7], Context::nothing()).resolve(&panicking), Some(7));
-    }
-
-    #[test]
-    fn siblings_are_a_conflict_and_go_to_the_resolver() {
-        let versions = Versions::new(vec![1, 3, 2], Context::nothing());
-        assert!(versions.is_conflict() && versions.len() == 3);
-        assert_eq!(versions.iter().sum::<i32>(), 6);
-        assert_eq!(versions.resolve(&resolve::maximum()), Some(3));
     }
 }

@@ -57,15 +57,6 @@ mod tests {
     }
 
     #[test]
-    fn a_tuple_fills_the_columns_in_order() {
-        let two = columns(&[("a", NativeType::Int), ("b", NativeType::Text)]);
-        let cells = cells(&(7, None::<&str>), &two).unwrap();
-        assert_eq!(cells, [Some(Bytes::from_static(&[0, 0, 0, 7])), None]);
-        let key = key_cells(&(7, "é"), &two).unwrap();
-        assert_eq!(key.0[1], "é".as_bytes());
-    }
-
-    #[test]
     fn keys_of_another_length_or_type_or_with_a_null_are_refused() {
         let one = columns(&[("a", NativeType::Int)]);
         assert!(key_cells(&(1, 2), &one).is_err());

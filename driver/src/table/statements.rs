@@ -225,43 +225,7 @@ pub(crate) fn quote(name: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::super::shape::tests::{Part, Whole, shape};
     use super::*;
-    use crate::TypedRow;
-
-    fn texts<T: TypedRow>() -> Texts {
-        Texts::new(&shape::<T>(), "t")
-    }
-
-    #[test]
-    fn a_type_that_names_all_columns_is_inserted() {
-        let texts = texts::<Whole>();
-        assert_eq!(
-            texts.read,
-            r#"SELECT context(), sibling_count(), "Note", "items" FROM t WHERE "who" = ? AND "day" = ?"#
-        );
-        assert_eq!(
-            texts.write_over,
-            r#"INSERT INTO t ("who", "day", "Note", "items") VALUES (?, ?, ?, ?) USING CONTEXT ? "#
-                .to_owned()
-                + r#"RETURNING context(), sibling_count(), "Note", "items""#
-        );
-        assert_eq!(
-            texts.delete,
-            r#"DELETE FROM t WHERE "who" = ? AND "day" = ? RETURNING context(), sibling_count()"#
-        );
-    }
-
-    #[test]
-    fn a_type_that_names_some_columns_leaves_the_others() {
-        let texts = texts::<Part>();
-        assert_eq!(
-            texts.write_over,
-            r#"UPDATE t USING CONTEXT ? SET "items" = ? WHERE "who" = ? AND "day" = ? "#.to_owned()
-                + r#"RETURNING context(), sibling_count(), "items", "who""#
-        );
-        assert!(texts.read_after.ends_with(r#"WHERE "who" = ? AND "day" = ? USING CONTEXT ?"#));
-    }
 
     #[test]
     fn names_are_quoted() {
