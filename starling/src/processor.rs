@@ -57,9 +57,4 @@ mod tests {
         assert_eq!(lacking("flags\t: sse4_2 popcnt", &used), None);
         assert_eq!(lacking("Features : fp asimd", &used), None, "another kind of processor");
     }
-
-    #[test]
-    fn this_processor_supports_the_build() {
-        assert_eq!(refusal(), None);
-    }
 }

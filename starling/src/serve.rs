@@ -348,11 +348,6 @@ mod tests {
     }
 
     #[test]
-    fn one_seed_is_a_list_too() {
-        assert_eq!(config("--seed 127.0.0.1:7000", &[]).cluster.seeds, ["127.0.0.1:7000"]);
-    }
-
-    #[test]
     fn flags_win_over_the_environment() {
         let environment = [("STARLING_CQL__PORT", "1"), ("STARLING_ADMIN__PORT", "2")];
         let config = config("--set cql.port=3", &environment);

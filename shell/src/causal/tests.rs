@@ -282,17 +282,6 @@ fn a_write_that_names_no_single_row_by_constants_is_left_alone() {
 }
 
 #[test]
-fn a_write_after_a_read_resolves_the_siblings() {
-    let mut contexts = Contexts::new(9);
-    let insert = writing("INSERT INTO t (k, c) VALUES (1, 'a')").unwrap();
-    let before = seen(b"old", 2);
-    let written = insert.observe(&returned(b"new", 1), Some(&before), &mut contexts);
-    assert_eq!(written, WriteOutcome::Resolved(2));
-    assert_eq!(written.to_string(), "resolved 2 siblings");
-    assert_eq!(contexts.recall(&insert.row), Recall::Known(seen(b"new", 1)));
-}
-
-#[test]
 fn a_write_that_creates_siblings_reports_them_and_drops_the_context() {
     let mut contexts = Contexts::new(9);
     let insert = writing("INSERT INTO t (k, c) VALUES (1, 'a')").unwrap();

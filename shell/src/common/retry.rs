@@ -71,33 +71,20 @@ pub fn is_transient(error: &ExecuteError) -> bool {
 mod tests {
     use super::*;
 
-    fn attempts(left: u32) -> Retries {
-        Retries::new(NonZeroU32::new(left).unwrap())
-    }
-
     #[tokio::test]
-    async fn transient_errors_are_retried_up_to_the_limit() {
-        let mut asked = 0;
-        let outcome: Result<(), _> = attempts(3)
-            .of(|| {
+    async fn only_transient_errors_are_retried_up_to_the_limit() {
+        for (error, attempts) in [
+            (ExecuteError::NotConnected { why: "gone".to_owned() }, 3),
+            (ExecuteError::Unsent { why: "too large".to_owned() }, 1),
+        ] {
+            let mut asked = 0;
+            let request = || {
                 asked += 1;
-                async { Err(ExecuteError::NotConnected { why: "gone".to_owned() }) }
-            })
-            .await;
-        assert!(outcome.is_err());
-        assert_eq!(asked, 3);
-    }
-
-    #[tokio::test]
-    async fn permanent_errors_are_not_retried() {
-        let mut asked = 0;
-        let outcome: Result<(), _> = attempts(3)
-            .of(|| {
-                asked += 1;
-                async { Err(ExecuteError::Unsent { why: "too large".to_owned() }) }
-            })
-            .await;
-        assert!(outcome.is_err());
-        assert_eq!(asked, 1);
+                std::future::ready(Err::<(), _>(error.clone()))
+            };
+            let outcome = Retries::new(NonZeroU32::new(3).unwrap()).of(request).await;
+            assert!(outcome.is_err());
+            assert_eq!(asked, attempts, "{error}");
+        }
     }
 }

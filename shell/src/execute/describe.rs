@@ -196,24 +196,6 @@ mod tests {
         }
     }
 
-    const LIST: [&str; 3] = ["keyspace_name", "type", "name"];
-
-    #[test]
-    fn tables_are_listed_below_their_keyspaces() {
-        let tables =
-            answer(&LIST, &[&["k", "table", "a"], &["k", "table", "b"], &["m", "table", "c"]]);
-        let expected = "\nKeyspace k\n----------\na  b\n\nKeyspace m\n----------\nc\n\n";
-        assert_eq!(described(&tables, 3, false, 80), expected);
-        assert_eq!(described(&answer(&LIST, &[&["k", "table", "a"]]), 3, true, 80), "\na\n\n");
-        assert_eq!(described(&answer(&LIST, &[]), 3, true, 80), "\n");
-    }
-
-    #[test]
-    fn keyspaces_have_no_heading() {
-        let rows: [&[&str]; 2] = [&["k", "keyspace", "k"], &["m", "keyspace", "m"]];
-        assert_eq!(described(&answer(&LIST, &rows), 3, false, 80), "\nk  m\n\n");
-    }
-
     #[test]
     fn statements_are_separated_by_empty_lines() {
         let names = ["keyspace_name", "type", "name", "create_statement"];

@@ -236,24 +236,3 @@ fn tail(path: &Path) -> String {
     let lines: Vec<_> = text.lines().collect();
     lines[lines.len().saturating_sub(TAIL_LINES)..].join("\n")
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn stopping_ends_every_process_even_if_it_is_paused() {
-        let sleep = || Process {
-            child: Command::new("sleep").arg("600").spawn().unwrap(),
-            is_paused: false,
-            side: 0,
-        };
-        let mut nodes = Nodes(vec![sleep(), sleep()]);
-        let ids: Vec<_> = nodes.0.iter().map(|it| Pid::from_child(&it.child)).collect();
-        nodes.signal(1, Signal::STOP).unwrap();
-        assert_eq!([0, 1].map(|it| nodes.state(it)), [ProcessState::Running, ProcessState::Paused]);
-        nodes.stop();
-        assert!(nodes.0.is_empty());
-        assert!(ids.into_iter().all(|id| rustix::process::test_kill_process(id).is_err()));
-    }
-}

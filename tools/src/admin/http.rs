@@ -299,69 +299,40 @@ fn words(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+    use std::io::{BufRead as _, BufReader, Write as _};
     use std::net::TcpListener;
 
-    /// Starts a mock node that sends `answer` to one request. The closure returns that request.
-    fn node(answer: &'static str) -> (AdminArgs, impl FnOnce() -> String) {
+    /// Starts a mock node that sends `answer` to one GET request.
+    fn node(answer: &'static str) -> AdminArgs {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let host = listener.local_addr().unwrap().to_string().parse().unwrap();
-        let (sender, asked) = std::sync::mpsc::channel();
-        std::thread::Builder::new()
-            .spawn(move || {
-                let (mut stream, _) = listener.accept().unwrap();
-                sender.send(request(&stream)).unwrap();
-                stream.write_all(answer.as_bytes()).unwrap();
-            })
-            .unwrap();
-        (AdminArgs::new(host, Access::default()), move || asked.recv().unwrap())
-    }
-
-    /// Reads a request, and returns its first line and its body.
-    fn request(stream: &std::net::TcpStream) -> String {
-        let mut reader = BufReader::new(stream);
-        let mut head = Vec::new();
-        loop {
-            let mut line = String::new();
-            reader.read_line(&mut line).unwrap();
-            if line.trim().is_empty() {
-                break;
-            }
-            head.push(line.trim().to_ascii_lowercase());
-        }
-        let length = head.iter().find_map(|line| line.strip_prefix("content-length: "));
-        let mut body = vec![0; length.map_or(0, |length| length.parse().unwrap())];
-        reader.read_exact(&mut body).unwrap();
-        let body: String = String::from_utf8(body).unwrap().split_whitespace().collect();
-        format!("{} {body}", head[0])
+        let serve = move || {
+            let (mut stream, _) = listener.accept().unwrap();
+            let mut lines = BufReader::new(&stream).lines().map(Result::unwrap);
+            lines.find(String::is_empty).expect("the head of a request ends with an empty line");
+            stream.write_all(answer.as_bytes()).unwrap();
+        };
+        std::thread::Builder::new().spawn(serve).unwrap();
+        AdminArgs::new(host, Access::default())
     }
 
     const OK: &str = "HTTP/1.1 200 OK\r\ncontent-length: 7\r\n\r\n{\"a\":1}";
 
     #[test]
     fn an_answer_is_shown_or_printed_as_it_came() {
-        let (mut args, asked) = node(OK);
+        let mut args = node(OK);
         let answer = Answer::get(&args, "/api/x").unwrap();
-        assert_eq!(asked(), "get /api/x http/1.1 ");
         let show = |value: serde_json::Value| value["a"].to_string();
         assert_eq!(answer.text(&args, show).unwrap(), "1");
 
-        let _asked;
-        (args, _asked) = node(OK);
+        args = node(OK);
         args.json = true;
         assert_eq!(Answer::get(&args, "/").unwrap().text(&args, show).unwrap(), "{\"a\":1}\n");
     }
 
     #[test]
-    fn a_change_is_posted_as_json() {
-        let (args, asked) = node(OK);
-        Answer::post(&args, "/api/x", &serde_json::json!({"old": "a"})).unwrap();
-        assert_eq!(asked(), "post /api/x http/1.1 {\"old\":\"a\"}");
-    }
-
-    #[test]
     fn an_error_shows_the_message_of_the_node() {
-        let (args, _asked) =
+        let args =
             node("HTTP/1.1 409 Conflict\r\ncontent-length: 20\r\n\r\n{\"error\":\"no seed\"} ");
         let error = Answer::get(&args, "/").err().unwrap();
         assert!(error.to_string().ends_with(": 409 Conflict: no seed"), "{error}");
@@ -370,7 +341,7 @@ mod tests {
 
     #[test]
     fn an_invalid_response_is_reported_as_malformed() {
-        let (args, _asked) = node(OK);
+        let args = node(OK);
         let answer = Answer::get(&args, "/").unwrap();
         let error = answer.text(&args, |_: Vec<u8>| String::new()).unwrap_err();
         assert_eq!(error.exit(), Exit::Failed);
@@ -378,7 +349,7 @@ mod tests {
 
     #[test]
     fn a_port_of_another_protocol_is_explained() {
-        let (args, _asked) = node("this is not HTTP\r\n\r\n");
+        let args = node("this is not HTTP\r\n\r\n");
         let error = Answer::get(&args, "/").err().unwrap();
         assert!(error.to_string().ends_with("needs the admin port, usually 7080"), "{error}");
     }

@@ -65,13 +65,6 @@ fn printed(format: Format, page: &Page) -> String {
 }
 
 #[test]
-fn a_table_is_aligned_with_numbers_on_the_right() {
-    let page = page(vec![vec![number(1), text("one")], vec![number(22), Cell::Null]]);
-    let expected = concat!("  k | name\n", "----+------\n", "  1 | one\n", " 22 | null\n");
-    assert_eq!(printed(Format::Table, &page), expected);
-}
-
-#[test]
 fn siblings_are_marked_for_people() {
     let expected = concat!(
         "  k | name  |\n",

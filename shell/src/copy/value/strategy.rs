@@ -4,6 +4,7 @@ use std::net::IpAddr;
 
 use bytes::Bytes;
 use proptest::prelude::*;
+use types::native::NATIVES;
 use types::{CqlType, Duration, UserType, Value};
 use uuid::Uuid;
 
@@ -16,26 +17,8 @@ pub(in crate::copy) fn typed() -> impl Strategy<Value = (CqlType, Value)> {
 
 /// Any type whose values have an order, so that it may be in a set.
 fn scalar_kind() -> impl Strategy<Value = CqlType> + Clone {
-    prop::sample::select(vec![
-        CqlType::Ascii,
-        CqlType::Bigint,
-        CqlType::Blob,
-        CqlType::Boolean,
-        CqlType::Double,
-        CqlType::Float,
-        CqlType::Int,
-        CqlType::Inet,
-        CqlType::Timestamp,
-        CqlType::Timeuuid,
-        CqlType::Text,
-        CqlType::Uuid,
-        CqlType::Tinyint,
-        CqlType::Smallint,
-        CqlType::Varint,
-        CqlType::Decimal,
-        CqlType::Date,
-        CqlType::Time,
-    ])
+    let kinds = NATIVES.iter().map(|native| native.kind.clone());
+    prop::sample::select(kinds.filter(CqlType::is_ordered).collect::<Vec<_>>())
 }
 
 /// A user-defined type with a field whose name needs quotes.
