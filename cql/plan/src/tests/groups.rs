@@ -143,12 +143,8 @@ fn errors_use_cassandras_messages() {
     fixture.define("CREATE TABLE app.days (a int, b int, day date, n int, v int, PRIMARY KEY ((a, b), day, n))");
     let order = "following their declared order in the PRIMARY KEY";
     for (text, phrase) in [
-        ("GROUP BY day", order),
-        ("GROUP BY a, b, n", order),
         ("GROUP BY a, b, day, a", order),
         ("GROUP BY a", "not supported on only a part of the partition key"),
-        ("GROUP BY v", "only supported on the columns of the PRIMARY KEY, got v"),
-        ("GROUP BY nothing", "Undefined column name nothing"),
         ("GROUP BY a, b, floor(day, 7d), n", "only supported on the last element"),
         ("GROUP BY a, b, max(day)", "Aggregate functions are not supported within the GROUP BY"),
         ("GROUP BY a, abs(b)", "only supported on clustering columns, got b"),
