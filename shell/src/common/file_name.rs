@@ -31,7 +31,7 @@ pub(crate) fn forms(path: &Path) -> impl Iterator<Item = OsString> + use<> {
 }
 
 /// Returns the directory that contains a file.
-pub(crate) fn directory_of(path: &Path) -> &Path {
+pub fn directory_of(path: &Path) -> &Path {
     path.parent().filter(|it| !it.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 

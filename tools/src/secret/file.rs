@@ -9,6 +9,7 @@ use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, fchown};
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{XattrFlags, fsetxattr, getxattr};
+use shell::common::file_name::directory_of;
 use tempfile::NamedTempFile;
 
 /// The extended attribute that holds a file's access control list.
@@ -20,7 +21,7 @@ pub(super) fn create(path: &Path, text: &str) -> io::Result<()> {
     if path.symlink_metadata().is_ok() {
         return Err(io::ErrorKind::AlreadyExists.into());
     }
-    let (folder, draft) = (File::open(folder_of(path))?, draft(path, text)?);
+    let (folder, draft) = (File::open(directory_of(path))?, draft(path, text)?);
     draft.as_file().sync_all()?;
     draft.persist_noclobber(path)?;
     folder.sync_all()
@@ -37,7 +38,7 @@ pub(super) struct Locked {
 impl Locked {
     pub(super) fn new(path: &Path) -> io::Result<Self> {
         let path = path.canonicalize()?;
-        let folder = File::open(folder_of(&path))?;
+        let folder = File::open(directory_of(&path))?;
         folder.try_lock().map_err(|error| match error {
             std::fs::TryLockError::WouldBlock => {
                 io::Error::other("another command is changing a file in its directory")
@@ -67,11 +68,8 @@ impl Locked {
 /// Writes a private temporary file beside `path`.
 fn draft(path: &Path, text: &str) -> io::Result<NamedTempFile> {
     let private = Permissions::from_mode(0o600);
-    let mut draft = tempfile::Builder::new().permissions(private).tempfile_in(folder_of(path))?;
+    let mut draft =
+        tempfile::Builder::new().permissions(private).tempfile_in(directory_of(path))?;
     draft.write_all(text.as_bytes())?;
     Ok(draft)
-}
-
-fn folder_of(path: &Path) -> &Path {
-    path.parent().filter(|it| *it != Path::new("")).unwrap_or(Path::new("."))
 }
