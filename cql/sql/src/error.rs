@@ -19,13 +19,6 @@ pub struct SyntaxError {
 }
 
 impl SyntaxError {
-    /// Makes the position relative to an enclosing script in which the statement begins at `start`.
-    #[must_use]
-    pub fn within(self, start: Position) -> Self {
-        let Position { line, column } = start.outward(self.position());
-        Self { line, column, ..self }
-    }
-
     /// Returns the position of the error.
     pub fn position(&self) -> Position {
         Position { line: self.line, column: self.column }

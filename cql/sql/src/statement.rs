@@ -71,20 +71,6 @@ pub enum Statement {
     Role(RoleStatement),
 }
 
-impl Statement {
-    /// Returns the USING clause, if this kind of statement can have one.
-    pub fn using(&self) -> Option<&Using> {
-        match self {
-            Self::Select(select) => Some(&select.using),
-            Self::Insert(insert) => Some(&insert.using),
-            Self::Update(update) => Some(&update.using),
-            Self::Delete(delete) => Some(&delete.using),
-            Self::Batch(batch) => Some(&batch.using),
-            _ => None,
-        }
-    }
-}
-
 /// `CREATE KEYSPACE [IF NOT EXISTS] ks [WITH …]`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CreateKeyspace {

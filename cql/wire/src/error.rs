@@ -311,32 +311,6 @@ impl ErrorCode {
     pub fn number(self) -> i32 {
         self as i32
     }
-
-    /// Cassandra's name for the code, used in logs and metrics.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Server => "SERVER_ERROR",
-            Self::Protocol => "PROTOCOL_ERROR",
-            Self::BadCredentials => "BAD_CREDENTIALS",
-            Self::Unavailable => "UNAVAILABLE",
-            Self::Overloaded => "OVERLOADED",
-            Self::IsBootstrapping => "IS_BOOTSTRAPPING",
-            Self::Truncate => "TRUNCATE_ERROR",
-            Self::WriteTimeout => "WRITE_TIMEOUT",
-            Self::ReadTimeout => "READ_TIMEOUT",
-            Self::ReadFailure => "READ_FAILURE",
-            Self::FunctionFailure => "FUNCTION_FAILURE",
-            Self::WriteFailure => "WRITE_FAILURE",
-            Self::CdcWriteFailure => "CDC_WRITE_FAILURE",
-            Self::CasWriteUnknown => "CAS_WRITE_UNKNOWN",
-            Self::Syntax => "SYNTAX_ERROR",
-            Self::Unauthorized => "UNAUTHORIZED",
-            Self::Invalid => "INVALID",
-            Self::Config => "CONFIG_ERROR",
-            Self::AlreadyExists => "ALREADY_EXISTS",
-            Self::Unprepared => "UNPREPARED",
-        }
-    }
 }
 
 /// The kind of write that failed. Drivers use it to decide whether to retry.

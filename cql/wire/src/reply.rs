@@ -314,11 +314,6 @@ impl RowsWriter<'_> {
         }
     }
 
-    /// Returns the body's current length, which callers can use to limit the page size.
-    pub fn body_bytes(&self) -> usize {
-        self.reply.body_bytes()
-    }
-
     /// Completes the reply.
     ///
     /// # Panics

@@ -204,16 +204,6 @@ fn an_incomplete_row_panics() {
 }
 
 #[test]
-fn body_reports_its_length_while_it_grows() {
-    let columns = two_columns();
-    let mut out = BytesMut::new();
-    let mut rows = ReplyWriter::new(&mut out, 2).rows(&head(&columns));
-    let before = rows.body_bytes();
-    rows.cell(Some(&[0; 100]));
-    assert_eq!(rows.body_bytes(), before + 104);
-}
-
-#[test]
 fn too_long_result_becomes_an_error() {
     let columns = Columns::new(&[column("t", "a", &CqlType::Blob)]);
     let huge = vec![0; PROTOCOL_BODY_BYTES_MAX]; // Never touched, so it takes no memory.
@@ -221,10 +211,10 @@ fn too_long_result_becomes_an_error() {
     ReplyWriter::new(&mut out, 1).void();
     let before = out.len();
     let mut rows = ReplyWriter::new(&mut out, 2).rows(&head(&columns));
-    let head_bytes = rows.body_bytes();
+    let head_bytes = rows.reply.body_bytes();
     rows.cell(Some(&huge));
     rows.cell(None);
-    assert_eq!(rows.body_bytes(), head_bytes, "nothing is written past the limit");
+    assert_eq!(rows.reply.body_bytes(), head_bytes, "nothing is written past the limit");
     rows.finish();
     assert_eq!(out[before..before + 5], hex("84 00 0002 00"));
     let text = b"result is longer than 268435456 bytes";

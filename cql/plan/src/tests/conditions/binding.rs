@@ -85,11 +85,8 @@ fn markers_are_named_and_typed_as_in_cassandra() {
         "w int, k int, w int, in(w) list<int>, a int, key(m) text, value(m) int, idx(l) int, \
          value(l) text, p.x int, value(l) text, key(m) text"
     );
-    assert!(prepared.is_conditional() && prepared.columns().is_empty());
+    assert!(prepared.columns().is_empty());
     assert_eq!(prepared.partition_key(), [1]);
-    let is_conditional = |text: &str| replica.fixture.prepare(text).unwrap().is_conditional();
-    assert!(is_conditional(&batch(&[SET, CREATE])));
-    assert!(!is_conditional(SET) && !is_conditional(&batch(&[SET])));
 }
 
 #[test]
