@@ -294,14 +294,6 @@ fn replaced(written: &[WrittenRow]) -> usize {
 }
 
 #[tokio::test]
-async fn an_unconfirmed_replica_forwards_its_writes() {
-    let restarted = Restarted::with_peers([true, true], 1).await;
-    assert_eq!(restarted.replaced().await, Ok(7));
-    assert_eq!(restarted.forwarded().iter().sum::<usize>(), 1);
-    assert_eq!(restarted.fetch(&[]), None);
-}
-
-#[tokio::test]
 async fn a_write_is_forwarded_if_merging_its_missing_history_needs_an_actor_epoch() {
     let restarted = Restarted::with_peers([true, true], 1).await;
     let actor = Actor { store: restarted.commits.store_identity().store, epoch: 1 };
@@ -327,6 +319,7 @@ async fn a_write_that_one_replica_refuses_goes_to_the_next() {
         assert_eq!(restarted.replaced().await, Ok(7));
         let [refused, taken] = restarted.forwarded();
         assert_eq!(taken, 1);
+        assert_eq!(restarted.fetch(&[]), None);
         refusals.insert(refused);
     }
     assert_eq!(refusals, BTreeSet::from([0, 1]), "each peer is tried first with some seed");
@@ -343,13 +336,6 @@ async fn a_write_fails_as_not_ready_if_no_replica_may_mint() {
 async fn a_forwarded_write_is_refused_instead_of_forwarded_again() {
     let restarted = Restarted::with_peers([true, true], 1).await;
     assert_eq!(restarted.receive(WAIT).await, Err(Refusal::NotReady));
-    assert_eq!(restarted.forwarded(), [0, 0]);
-}
-
-#[tokio::test]
-async fn a_confirmed_replica_stamps_its_own_writes() {
-    let restarted = Restarted::confirmed(1).await;
-    assert_eq!(restarted.replaced().await, Ok(0));
     assert_eq!(restarted.forwarded(), [0, 0]);
 }
 

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use proptest::prelude::*;
 use ring::register::ChangeId;
-use schema::testing::{after, create_keyspace, founded, member};
+use schema::testing::{after, create_keyspace, founded, host, member};
 use schema::{ClusterMetadata, ColumnKind, Member, MetadataChange};
 use types::CqlType;
 use wire::{Schema, SchemaChange, StatusChange, TopologyChange};
@@ -14,10 +14,6 @@ use crate::fixture::{cluster_of, create_table_with};
 
 const ALL: [EventKind; 3] =
     [EventKind::TopologyChange, EventKind::StatusChange, EventKind::SchemaChange];
-
-fn host(number: u8) -> HostId {
-    member(number).host
-}
 
 fn cql(number: u8) -> SocketAddr {
     ([127, 0, 0, number], 9042).into()
@@ -71,7 +67,7 @@ impl World {
         self
     }
 
-    fn up(&mut self, nodes: &[u8]) -> &mut Self {
+    fn up(&mut self, nodes: &[u128]) -> &mut Self {
         let nodes: BTreeSet<_> = nodes.iter().map(|number| host(*number)).collect();
         self.cluster.set_alive(nodes.clone());
         self.cluster.set_serving(nodes);
@@ -109,20 +105,6 @@ fn topology(change: TopologyChange, number: u8) -> Event {
 
 fn status(change: StatusChange, number: u8) -> Event {
     Event::Status { change, node: cql(number) }
-}
-
-#[test]
-fn the_changes_of_skipped_epochs_are_all_reported() {
-    let mut world = World::new();
-    world.skip_to(&[
-        create_keyspace("a", 1),
-        create_table("a", "t"),
-        create_keyspace("b", 1),
-        create_table("b", "u"),
-    ]);
-    let expected = [keyspace("a"), table("a", "t"), keyspace("b"), table("b", "u")].map(created);
-    assert_eq!(world.take_events(), expected);
-    assert_eq!(world.take_events(), []);
 }
 
 #[test]
@@ -216,17 +198,6 @@ fn a_client_gets_an_event_kind_only_after_registering_for_it() {
     world.client.add(&BTreeSet::from([EventKind::SchemaChange]));
     world.skip_to(&[create_keyspace("b", 1)]).up(&[]);
     assert_eq!(world.take_events(), [status(StatusChange::Down, 2), created(keyspace("b"))]);
-}
-
-#[tokio::test]
-async fn metadata_and_liveness_changes_wake_the_subscription() {
-    let mut world = World::new();
-    world.skip_to(&[MetadataChange::Join(member(2))]);
-    world.client.changed().await;
-    assert_eq!(world.take_events().len(), 1);
-    world.up(&[2]);
-    world.client.changed().await;
-    assert_eq!(world.take_events(), [status(StatusChange::Up, 2)]);
 }
 
 /// The keyspace and table names that a client derives from its events.

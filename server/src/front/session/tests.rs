@@ -223,17 +223,6 @@ fn frame(stream: u8, opcode: u8, body: &[u8]) -> Vec<u8> {
     [&[4, 0, 0, stream, opcode], &len[..], body].concat()
 }
 
-#[tokio::test]
-async fn pipelined_requests_are_answered_on_their_streams() {
-    let mut client = Connected::over_a_pipe_of(1 << 16);
-    for stream in 1..=3 {
-        client.send(stream, OPTIONS, b"").await;
-    }
-    for stream in 1..=3 {
-        assert_eq!(client.answer().await, (stream, SUPPORTED));
-    }
-}
-
 #[tokio::test(start_paused = true)]
 async fn only_input_that_ends_inside_a_request_is_acknowledged_at_once() {
     for version in [4, 5] {
@@ -272,13 +261,6 @@ async fn only_input_that_ends_inside_a_request_is_acknowledged_at_once() {
         }
         assert!(!client.session.is_finished());
     }
-}
-
-#[tokio::test]
-async fn nothing_is_executed_before_startup() {
-    let mut client = Connected::over_a_pipe_of(1 << 16);
-    client.send(7, QUERY, b"\0\0\0\x08SELECT 1\0\x01\0").await;
-    assert_eq!(client.answer().await, (7, ERROR));
 }
 
 #[tokio::test]

@@ -14,10 +14,6 @@ impl Restarted {
         self.fetch(&[]).unwrap().into_siblings().unwrap()
     }
 
-    fn sent_to_peers(&self) -> usize {
-        self.peers.iter().map(|peer| peer.applied.lock().len()).sum()
-    }
-
     async fn write_logged(&self) -> Result<WriteResult, BatchError> {
         self.coordinator.logged_batches().write(vec![self.write()], &PauseWatch::default()).await
     }
@@ -103,7 +99,7 @@ async fn a_batch_that_cannot_be_logged_writes_nothing() {
             peer.refusal.set(refusal.clone()).unwrap();
         }
         assert_eq!(restarted.write_logged().await, Err(error));
-        assert_eq!((restarted.fetch(&[]), restarted.sent_to_peers()), (None, 0));
+        assert_eq!((restarted.fetch(&[]), restarted.sent()), (None, [0, 0]));
         let is_withdrawn = restarted.coordinator.replica.batch_log().is_empty();
         assert!(is_withdrawn || refusal != Refusal::NoSpace, "the local copy is withdrawn");
     }

@@ -24,7 +24,7 @@ impl Restarted {
     }
 
     /// How often each peer was sent rows to merge.
-    fn sent(&self) -> [usize; 2] {
+    pub(super) fn sent(&self) -> [usize; 2] {
         [0, 1].map(|at| self.peers[at].applied.lock().len())
     }
 

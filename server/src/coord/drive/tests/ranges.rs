@@ -25,7 +25,7 @@ impl Restarted {
         keys
     }
 
-    async fn read_range(&self, read: &RangeRead) -> Result<MergedPage, ReadError> {
+    pub(super) async fn read_range(&self, read: &RangeRead) -> Result<MergedPage, ReadError> {
         self.coordinator.read_range(read, self.coordinator.read_deadline()).await
     }
 

@@ -32,8 +32,7 @@ impl Restarted {
         }
         let (tokens, range) = (key.token()..=key.token(), key.partition().range());
         let read = RangeRead { table, tokens, range, rows_max: 5, order: Order::Forward, level };
-        let page = self.coordinator.read_range(&read, self.coordinator.read_deadline()).await;
-        page.map(|mut page| page.rows.remove(0).1)
+        self.read_range(&read).await.map(|mut page| page.rows.remove(0).1)
     }
 
     /// How often each peer was sent the row.

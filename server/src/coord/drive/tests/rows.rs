@@ -66,7 +66,9 @@ async fn a_row_is_replicated_during_the_local_fsync() {
 async fn each_delete_without_context_removes_what_it_reads_first() {
     let confirmed = Restarted::confirmed(1).await;
     let inserts = [&b"a"[..], b"b"].map(|row| confirmed.insert(row)).to_vec();
-    confirmed.coordinator.write(write_of(inserts)).await.unwrap();
+    let inserted = confirmed.coordinator.write(write_of(inserts)).await.unwrap();
+    assert_eq!(replaced(&inserted.written), 0);
+    assert_eq!(confirmed.forwarded(), [0, 0], "a confirmed replica stamps its own writes");
     let removals = [&b"a"[..], b"b"].map(|row| confirmed.removal(row)).to_vec();
     let written = confirmed.coordinator.write(write_of(removals)).await.unwrap().written;
     assert_eq!(written.iter().map(|it| it.replaced).collect::<Vec<_>>(), [1, 1]);

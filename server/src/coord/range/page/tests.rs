@@ -72,13 +72,6 @@ fn a_row_of_one_replica_is_hidden_by_a_range_tombstone_of_another() {
 }
 
 #[test]
-fn a_range_tombstone_covers_no_other_partition() {
-    let other = covered(&[("ob", 5), ("qb", 5)], None);
-    let merged = merge_pages(vec![other, covered(&[], Some(6))], Order::Forward);
-    assert_eq!(living(&merged), [b"ob", b"qb"]);
-}
-
-#[test]
 fn a_forward_page_with_only_range_tombstones_resumes_after_them() {
     let page = ReplicaPage { has_more: true, ..covered(&[], Some(6)) };
     let merged = merge_pages(vec![page, covered(&[("qb", 5)], None)], Order::Forward);

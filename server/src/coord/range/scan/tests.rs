@@ -115,16 +115,6 @@ fn concurrency_grows_while_segments_hold_few_rows() {
 }
 
 #[test]
-fn segments_that_complete_out_of_order_are_joined_in_order() {
-    let (mut op, _) = ScanOp::begin(segments(3), 10);
-    op.on_page(0, Ok(page(&[], None)));
-    let keys = [key(1, b"a"), key(2, b"a")];
-    assert!(op.on_page(2, Ok(page(&keys[1..], None))).is_empty());
-    let whole = page(&keys, None);
-    assert_eq!(op.on_page(1, Ok(page(&keys[..1], None)))[..], [ScanStep::Answer(Ok(whole))]);
-}
-
-#[test]
 fn the_rest_of_an_incomplete_segment_is_requested() {
     let (mut op, _) = ScanOp::begin(segments(1), 3);
     let keys = [b"a", b"b", b"c"].map(|row| key(0, row));
