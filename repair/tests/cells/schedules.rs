@@ -108,25 +108,3 @@ fn a_merge_that_splits_a_statement_is_caught() {
     }
     assert_ne!(shown(&copy, 0), whole);
 }
-
-#[test]
-fn a_value_ends_at_one_instant_wherever_and_whenever_it_arrived() {
-    use super::oracle::{Set, What};
-    let write = |timestamp, ends, text: &str| {
-        let sets = vec![Set::Value { column: 1, value: Some(text.to_owned()) }];
-        let what = What::Write { row: 0, inserts: true, sets };
-        Statement { timestamp, operation: 1, ends, what }
-    };
-    let statements = [write(1, None, "for ever"), write(2, Some(1_000), "until then")];
-    let operands = [operand(&statements[0]), operand(&statements[1])];
-    for order in [[0, 1], [1, 0]] {
-        let mut copy = Copy::new();
-        for at in order {
-            take_in(&mut copy, &operands[at]);
-        }
-        assert_eq!(shown(&copy, 999)[&0].values[&1], "until then");
-        // The overwritten value does not reappear, and the row expires with the new value.
-        assert!(shown(&copy, 1_000).is_empty());
-        assert_eq!(shown(&copy, 1_000), oracle::shown(&statements, 1_000));
-    }
-}

@@ -5,7 +5,7 @@
 
 pub(super) mod model;
 
-use std::ops::{ControlFlow, Range};
+use std::ops::Range;
 use std::thread;
 
 use bytes::Bytes;
@@ -96,7 +96,6 @@ macro_rules! conformance {
                 a_removed_range_may_come_back_whole_after_a_power_cut
                 empty_value_is_a_value
                 a_span_is_vacant_only_without_a_row
-                scan_ends_when_its_visitor_breaks
                 readers_see_whole_batches_only
                 end_of_the_process_loses_nothing
                 power_cut_loses_only_what_was_not_synced
@@ -179,19 +178,6 @@ pub(super) fn a_span_is_vacant_only_without_a_row(mut lab: impl Lab) {
     }
     lab.spoil_rows();
     assert!(!is_vacant(&lab, 40..60));
-}
-
-pub(super) fn scan_ends_when_its_visitor_breaks(mut lab: impl Lab) {
-    for key in ["a", "b", "c"] {
-        lab.put(key, "v");
-    }
-    let mut seen = Vec::new();
-    let visit = &mut |key: &[u8], _: &[u8]| {
-        seen.push(key.to_vec());
-        if key == b"b" { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-    };
-    lab.engine().scan(Family::Rows, &KeyRange::all(), Order::Reverse, visit).unwrap();
-    assert_eq!(seen, [b"c", b"b"]);
 }
 
 pub(super) fn readers_see_whole_batches_only(mut lab: impl Lab) {

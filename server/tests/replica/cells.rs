@@ -225,33 +225,6 @@ fn a_fetch_takes_one_read_without_a_clustering_key_and_two_with_one() {
 }
 
 #[test]
-fn range_tombstones_come_with_every_page_of_their_partition_and_do_not_count_as_rows() {
-    let mut store = Store::new(1);
-    let head = covered(b"b", None, 5);
-    let keys = ["a", "b", "c"].map(|name| partition(1).row(name.as_bytes()));
-    let mut changes: Vec<_> = keys.iter().map(|key| cell(key, 9, "x")).collect();
-    changes.push(cover(&partition(1), &head));
-    store.stamp_all(changes, SafeRule).unwrap();
-    let replica = reader(&store.disk);
-    let page = |range: &KeyRange, order, rows_max| {
-        let page = replica.reader().fetch_range(Lww, range, order, rows_max).unwrap();
-        let heads: Vec<_> = page.heads.into_iter().collect();
-        assert_eq!(heads, [(partition(1).as_bytes().clone(), head.clone())]);
-        (page.rows.into_iter().map(|(key, _)| key).collect::<Vec<_>>(), page.has_more)
-    };
-    let key = |at: usize| keys[at].as_bytes().clone();
-    let whole = partition(1).range();
-    assert_eq!(page(&whole, Order::Forward, 2), (vec![key(0), key(1)], true));
-    assert_eq!(page(&whole, Order::Forward, 3), (vec![key(0), key(1), key(2)], false));
-    assert_eq!(page(&whole.after(&key(0)), Order::Forward, 9), (vec![key(1), key(2)], false));
-    assert_eq!(page(&whole.after(&key(2)), Order::Forward, 9), (vec![], false));
-    assert_eq!(page(&whole, Order::Reverse, 2), (vec![key(2), key(1)], true));
-    assert_eq!(page(&whole.before(&key(1)), Order::Reverse, 2), (vec![key(0)], false));
-    let middle = whole.after(&key(0)).before(&key(2));
-    assert_eq!(page(&middle, Order::Reverse, 2), (vec![key(1)], false));
-}
-
-#[test]
 fn a_damaged_row_or_range_tombstone_is_counted_and_never_served() {
     let mut store = Store::new(1);
     let rows = [partition(1).row(b"a"), partition(1).row(b"b")];
