@@ -17,12 +17,11 @@ use repair::changes::Cause;
 use repair::version::{
     Change, Columns, EpochSource, Expiry, Minter, SafeRule, Siblings, VersionColumn, Write, stamp,
 };
-use ring::register::{Acceptors, ChangeId, Stores};
+use ring::register::ChangeId;
 use ring::{HostId, StoreId, Token};
 use schema::access::Actor;
-use schema::{
-    ClusterMetadata, InitialMetadata, Member, RowKey, Secret, Secrets, Snapshot, TableEpoch,
-};
+use schema::testing::{founded, member};
+use schema::{ClusterMetadata, Member, RowKey, Snapshot, TableEpoch};
 use starling_server::clock::Stopwatch;
 use starling_server::config::Config;
 use starling_server::faults::Faults;
@@ -32,7 +31,6 @@ use starling_server::store::commit::{Committer, Job};
 use starling_server::store::rocks::RocksOptions;
 use tokio_util::codec::Decoder;
 use types::Consistency;
-use uuid::Uuid;
 use wire::{FrameCodec, Request, Values};
 
 const ROUNDS: usize = 9;
@@ -151,18 +149,6 @@ fn frames() {
     });
 }
 
-fn member() -> Member {
-    let address = |port: u16| ([127, 0, 0, 1], port).into();
-    Member {
-        host: HostId(Uuid::from_u128(1)),
-        store: StoreId(1),
-        internode: address(7000),
-        cql: address(9042),
-        datacenter: "dc".to_owned(),
-        rack: "rack".to_owned(),
-    }
-}
-
 /// The metadata and other context needed to bind a statement.
 struct Planner {
     snapshot: Snapshot,
@@ -172,25 +158,11 @@ struct Planner {
 
 impl Planner {
     fn new() -> Self {
-        let secrets = Secrets { current: Secret { id: 1, key: [7; 32] }, previous: None };
-        let (cluster_id, name) = (Uuid::from_u128(99), "bench".to_owned());
-        let founding = InitialMetadata {
-            is_secured: false,
-            cluster_id,
-            name,
-            partitions: 256,
-            claim_spread: 3,
-            nodes_min: 1,
-            member: member(),
-            secrets,
-        };
-        let stores = Stores::new([StoreId(1)]).expect("one store");
-        let value = founding.value(Acceptors::formed(stores));
-        let Member { host, internode, cql, datacenter, rack, .. } = member();
+        let Member { host, internode, cql, datacenter, rack, .. } = member(1);
         let (listen, generation, version) = (cql.ip(), 1, String::new());
         let local =
             LocalNode { host, cql, internode, listen, datacenter, rack, generation, version };
-        let snapshot = Snapshot::new(value).expect("valid initial metadata");
+        let snapshot = Snapshot::new(founded(1)).expect("valid initial metadata");
         let mut planner = Self { snapshot, local, limits: Config::default().limits() };
         planner.define(
             "CREATE KEYSPACE app WITH replication = {'class': 'SimpleStrategy', \

@@ -75,6 +75,15 @@ pub(crate) fn files_with_extension(folder: &Path, extension: &str) -> Vec<PathBu
     found
 }
 
+/// Returns the names in order.
+pub(crate) fn file_names(folder: &Path) -> Vec<String> {
+    let entries = std::fs::read_dir(folder).unwrap();
+    let names = entries.map(|entry| entry.unwrap().file_name().into_string().unwrap());
+    let mut names: Vec<_> = names.collect();
+    names.sort();
+    names
+}
+
 pub(crate) fn batch_of(fill: impl FnOnce(&mut Batch)) -> Batch {
     let mut batch = Batch::default();
     fill(&mut batch);

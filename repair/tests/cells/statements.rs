@@ -170,11 +170,9 @@ pub(crate) fn statements(
     prop::collection::vec((timestamps, any::<u64>(), ends, what(rows)), 1..12).prop_map(
         |statements| {
             let mut seen = BTreeSet::new();
-            let new = |operation: &u64| seen.insert(*operation);
-            let mut new = new;
             statements
                 .into_iter()
-                .filter(|(_, operation, ..)| new(operation))
+                .filter(|(_, operation, ..)| seen.insert(*operation))
                 .map(|(timestamp, operation, ends, what)| Statement {
                     timestamp,
                     operation,

@@ -22,6 +22,7 @@ use super::version::{
 /// Nodes 0 to 2 are the replicas, and 3 to 5 are their stand-ins.
 pub(crate) const PLACES: usize = 6;
 const REPLICAS: usize = 3;
+const STEPS: usize = 25;
 
 /// A node that stores the row.
 pub(crate) trait Place {
@@ -68,18 +69,11 @@ pub(crate) struct Setting {
     pub(crate) delays: bool,
     /// A stand-in keeps its store id after it hands off and drops its row.
     pub(crate) keeps_ids: bool,
-    pub(crate) steps: usize,
 }
 
 /// Nothing fails.
-pub(crate) const CALM: Setting = Setting {
-    loss: Loss::Nothing,
-    removes: false,
-    purges: false,
-    delays: false,
-    keeps_ids: false,
-    steps: 25,
-};
+pub(crate) const CALM: Setting =
+    Setting { loss: Loss::Nothing, removes: false, purges: false, delays: false, keeps_ids: false };
 
 /// A set of writes by their numbers, which are below 64.
 pub(crate) type Writes = u64;
@@ -132,7 +126,7 @@ impl<'p, P: Place> Network<'p, P> {
             overlooked: 0,
             has_lost: setting.loss == Loss::Nothing,
         };
-        for _ in 0..setting.steps {
+        for _ in 0..STEPS {
             network.step();
         }
         network.settle();

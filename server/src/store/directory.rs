@@ -235,6 +235,7 @@ fn unsynced(error: &io::Error, path: &Path) -> EngineError {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::fixture::file_names;
 
     #[test]
     fn other_users_cannot_reach_the_rows() {
@@ -288,16 +289,8 @@ mod tests {
         }
         fs::write(home.path().join("notes"), b"mine").unwrap();
         directory.empty().unwrap();
-        assert_eq!(names(home.path()), ["lock", "notes"]);
+        assert_eq!(file_names(home.path()), ["lock", "notes"]);
         DataDirectory::lock(home.path()).unwrap().empty().unwrap();
-    }
-
-    fn names(path: &Path) -> Vec<String> {
-        let entries = fs::read_dir(path).unwrap();
-        let names = entries.map(|entry| entry.unwrap().file_name().into_string().unwrap());
-        let mut names: Vec<_> = names.collect();
-        names.sort();
-        names
     }
 
     #[test]
@@ -308,7 +301,7 @@ mod tests {
         directory.replace("identity", b"the first, longer content").unwrap();
         directory.replace("identity", b"second").unwrap();
         assert_eq!(directory.read("identity").unwrap().unwrap(), b"second");
-        assert_eq!(names(home.path()), ["identity", "lock"]);
+        assert_eq!(file_names(home.path()), ["identity", "lock"]);
 
         // A file that cannot be written is an error, and the old one stays.
         fs::create_dir(home.path().join("identity.new")).unwrap();

@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ring::StoreId;
-use starling_repair::version::{Dot, EpochSource, Minter, SafeRule, Siblings, apply, stamp};
+use starling_repair::version::{Dot, Minter, SafeRule, Siblings, apply, stamp};
 
 use super::oracle::{Broken, Check, has};
 use super::statement::{Known, Statement};
+use crate::histories::Epochs;
 use crate::random::Random;
 
 const STEPS: usize = 220;
@@ -34,11 +35,6 @@ pub(super) enum Shortcut {
 struct RowCopy {
     row: Siblings,
     known: Known,
-}
-
-#[derive(Debug, Default)]
-struct Epochs {
-    last: u64,
 }
 
 struct Node {
@@ -92,13 +88,6 @@ pub(super) struct Run {
     hidden: usize,
 }
 
-impl EpochSource for Epochs {
-    fn next_epoch(&mut self) -> u64 {
-        self.last += 1;
-        self.last
-    }
-}
-
 impl RowCopy {
     fn merge(&mut self, other: &Self) {
         self.row.merge(&other.row);
@@ -108,7 +97,7 @@ impl RowCopy {
 
 impl Node {
     fn new(store: u128, skew: i64) -> Self {
-        let minter = Minter { store: StoreId(store), epochs: Epochs::default(), rule: SafeRule };
+        let minter = Minter { store: StoreId(store), epochs: Epochs(0), rule: SafeRule };
         Self {
             store: StoreId(store),
             minter,

@@ -149,6 +149,7 @@ mod tests {
     use schema::{PartitionPrefix, TableEpoch};
 
     use super::*;
+    use crate::fixture::batch_of;
 
     const TABLE: TableEpoch = TableEpoch { table: 1, epoch: 1 };
 
@@ -157,9 +158,7 @@ mod tests {
     }
 
     fn write_to(token: i64) -> Batch {
-        let mut batch = Batch::default();
-        batch.put(Family::Rows, partition(token).row(b"c"), "row");
-        batch
+        batch_of(|batch| batch.put(Family::Rows, partition(token).row(b"c"), "row"))
     }
 
     fn commit<T>(tracker: &WriteTracker, batch: &Batch, during: impl FnOnce() -> T) -> T {
@@ -195,8 +194,7 @@ mod tests {
     fn a_range_deletion_outdates_all_points() {
         let tracker = WriteTracker::new(1_024, Faults::NONE);
         let before = tracker.point(&partition(1).range()).unwrap();
-        let mut batch = Batch::default();
-        batch.remove_range(Family::Rows, TABLE.range());
+        let batch = batch_of(|batch| batch.remove_range(Family::Rows, TABLE.range()));
         commit(&tracker, &batch, || ());
         assert!(!tracker.is_unwritten_since(before) && !tracker.is_observed_since(before));
     }

@@ -26,7 +26,7 @@ pub(super) fn block_options(has_filter: bool) -> BlockBasedOptions {
 #[cfg(test)]
 mod tests {
     use std::fs::OpenOptions;
-    use std::ops::{Bound, ControlFlow};
+    use std::ops::Bound;
     use std::os::unix::fs::FileExt as _;
     use std::path::Path;
 
@@ -59,13 +59,7 @@ mod tests {
     }
 
     fn count(engine: &RocksEngine, range: &KeyRange, order: Order) -> usize {
-        let mut rows = 0;
-        let mut visit = |_: &[u8], _: &[u8]| {
-            rows += 1;
-            ControlFlow::Continue(())
-        };
-        engine.scan(Family::Rows, range, order, &mut visit).unwrap();
-        rows
+        engine.rows(Family::Rows, range, order, usize::MAX).unwrap().len()
     }
 
     #[test]

@@ -7,7 +7,7 @@ use schema::Order;
 use tempfile::TempDir;
 
 use super::*;
-use crate::fixture::{commit_synced, files_with_extension};
+use crate::fixture::{commit_synced, file_names, files_with_extension};
 use crate::store::directory::DataDirectory;
 use crate::store::engine::{Batch, Durability, Recovery};
 use crate::store::{self, OpenError};
@@ -73,11 +73,7 @@ impl Home {
 
     /// The names in the data directory.
     fn names(&self) -> Vec<String> {
-        let entries = fs::read_dir(self.directory.path()).unwrap();
-        let mut names: Vec<_> =
-            entries.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
-        names.sort();
-        names
+        file_names(self.directory.path())
     }
 }
 
@@ -155,10 +151,8 @@ fn a_damaged_block_loses_only_its_own_rows() {
     let home = Home::filled();
     spoil_middle(&home.files("sst").pop().unwrap());
     let engine = home.open();
-    let met = engine.scan(Family::Rows, &KeyRange::all(), Order::Forward, &mut |_, _| {
-        std::ops::ControlFlow::Continue(())
-    });
-    assert!(matches!(met, Err(EngineError::Corrupt { .. })), "{met:?}");
+    let met = engine.rows(Family::Rows, &KeyRange::all(), Order::Forward, usize::MAX).err();
+    assert!(matches!(met, Some(EngineError::Corrupt { .. })), "{met:?}");
     assert!(engine.maintenance().watch_damage().borrow().is_some());
     drop(engine);
     let engine = home.open();
