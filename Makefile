@@ -12,7 +12,7 @@ SHELL := /bin/bash
 .DELETE_ON_ERROR:
 .PHONY: help playground build shipped package image deny site \
     lint unit cluster reference sim planted fuzz docker-test \
-    bench bench-indexes bench-changes bench-lanes bench-parts bench-python bench-tail
+    bench bench-indexes bench-changes bench-lanes bench-python bench-tail
 
 TARGET := $(or $(CARGO_TARGET_DIR),target)
 RUST := $(shell sed -n 's/^channel = "\(.*\)"/\1/p' rust-toolchain.toml)
@@ -117,9 +117,6 @@ bench-changes bench-lanes: bench-%: shipped
 
 bench-tail: test-deps shipped
 	TESTED_PROGRAM=$(abspath $(SHIPPED)) $(PROOF) -E 'test(/^tail::/)'
-
-bench-parts: build-deps
-	cargo bench --profile release --locked --workspace --bench parts
 
 fuzz: deps build ## fuzzes the decoders and whole statements
 	STATEMENT_FUZZ_S=$(FUZZ_S) \
