@@ -40,10 +40,9 @@ pub enum RingError {
     UnknownOwner { partition: usize, host: HostId },
 }
 
-/// Members, partitions and their owners at one epoch. Immutable; share it behind an `Arc`.
+/// Members, partitions and their owners. Immutable; share it behind an `Arc`.
 #[derive(Debug)]
 pub struct Ring {
-    epoch: u64,
     partitions: Partitions,
     /// Sorted by host id.
     nodes: Vec<Node>,
@@ -54,15 +53,14 @@ pub struct Ring {
 }
 
 impl Ring {
-    /// Creates the ring of `nodes` at `epoch`. `owners[i]` owns partition `i`, regardless of its
-    /// data center.
+    /// Creates the ring of `nodes`. `owners[i]` owns partition `i`, regardless of its data center.
     ///
     /// A member may own no partitions. It then holds no replicas and has no tokens.
     ///
     /// # Errors
     /// [`RingError`] if the arguments are inconsistent.
-    pub fn new(epoch: u64, nodes: Vec<Node>, owners: Vec<HostId>) -> Result<Self, RingError> {
-        Self::of_datacenters(epoch, nodes, vec![owners])
+    pub fn new(nodes: Vec<Node>, owners: Vec<HostId>) -> Result<Self, RingError> {
+        Self::of_datacenters(nodes, vec![owners])
     }
 
     /// Like [`Self::new`], but `owners[k][i]` owns partition `i` in the `k`-th data center.
@@ -70,7 +68,6 @@ impl Ring {
     /// # Errors
     /// [`RingError`] if the arguments are inconsistent.
     pub fn of_datacenters(
-        epoch: u64,
         mut nodes: Vec<Node>,
         owners: Vec<Vec<HostId>>,
     ) -> Result<Self, RingError> {
@@ -98,12 +95,7 @@ impl Ring {
             .map(|(node, ends)| Walker { key: node as u64, value: node, quantity: ends.len() })
             .collect();
         let walk = StaticHashRing::new(EndTokens(ends), walkers.into_iter());
-        Ok(Self { epoch, partitions, nodes, owners, walk })
-    }
-
-    /// The epoch of the metadata that this ring was made from.
-    pub fn epoch(&self) -> u64 {
-        self.epoch
+        Ok(Self { partitions, nodes, owners, walk })
     }
 
     /// All members, sorted by host id, including those that own no partitions.
@@ -222,7 +214,7 @@ mod tests {
 
     fn ring(nodes: usize, owners: &[usize]) -> Ring {
         let nodes = (0..nodes).map(node).rev().collect();
-        Ring::new(7, nodes, owners.iter().map(|&owner| host(owner)).collect()).unwrap()
+        Ring::new(nodes, owners.iter().map(|&owner| host(owner)).collect()).unwrap()
     }
 
     fn is_shared<T: Send + Sync>(_: &T) {}
@@ -231,7 +223,6 @@ mod tests {
     fn a_ring_reports_owners_and_tokens() {
         let ring = ring(4, &[2, 0, 2, 1]);
         is_shared(&ring);
-        assert_eq!(ring.epoch(), 7);
         assert_eq!(ring.nodes(), (0..4).map(node).collect::<Vec<_>>());
         assert_eq!(ring.node(host(3)), Some(&node(3)));
         assert_eq!(ring.node(host(4)), None);
@@ -245,7 +236,7 @@ mod tests {
     #[test]
     fn each_data_center_has_owners_and_tokens_of_its_own() {
         let owners = [[0, 1], [2, 3]].map(|owners| owners.map(host).to_vec()).to_vec();
-        let ring = Ring::of_datacenters(7, (0..4).map(node).collect(), owners).unwrap();
+        let ring = Ring::of_datacenters((0..4).map(node).collect(), owners).unwrap();
         assert_eq!(ring.tokens_of(host(0)), [Token::new(-1)]);
         assert_eq!(ring.tokens_of(host(2)), [Token::new(-2)]);
         assert_eq!(ring.tokens_of(host(3)), [Token::new(i64::MAX - 1)]);
@@ -256,11 +247,11 @@ mod tests {
 
     #[test]
     fn contradictions_are_refused() {
-        let error = |nodes: Vec<Node>, owners| Ring::new(1, nodes, owners).unwrap_err();
+        let error = |nodes: Vec<Node>, owners| Ring::new(nodes, owners).unwrap_err();
         assert_eq!(error(vec![node(1)], vec![]), RingError::PartitionCount { count: 0 });
         let unequal = vec![vec![host(1)], vec![host(1); 2]];
         assert_eq!(
-            Ring::of_datacenters(1, vec![node(1)], unequal).unwrap_err(),
+            Ring::of_datacenters(vec![node(1)], unequal).unwrap_err(),
             RingError::UnequalPartitions { count: 1, other: 2 }
         );
         let many = vec![host(1); 65_536];

@@ -111,7 +111,7 @@ impl KeyspacePlacements {
         let nodes: Vec<_> = value.members.iter().map(Member::node).collect();
         let ring = |layout: &Layout| {
             let owners = layout.owners.iter().map(|owners| owners.hosts.clone()).collect();
-            Ring::of_datacenters(value.epoch, nodes.clone(), owners).map(Arc::new)
+            Ring::of_datacenters(nodes.clone(), owners).map(Arc::new)
         };
         let rings = value.layouts.iter().map(ring).collect::<Result<Vec<_>, _>>()?;
         let mut placing = Self { rings, placements: BTreeMap::new(), distinct: Vec::new() };

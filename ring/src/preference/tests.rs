@@ -28,7 +28,7 @@ fn ring(places: &[(usize, usize)], owners: &[usize]) -> Ring {
             rack: format!("r{rack}"),
         })
         .collect();
-    Ring::new(1, nodes, hosts(owners)).unwrap()
+    Ring::new(nodes, hosts(owners)).unwrap()
 }
 
 fn simple(replication_factor: u8) -> Strategy {

@@ -179,8 +179,7 @@ pub fn ring(node: IpAddr) -> Result<Ring> {
     let datacenters = owners.values().map(Vec::len).max().unwrap_or(0);
     let of = |datacenter: usize| owners.values().map(|of| of[datacenter]).collect();
     let owners = (0..datacenters).map(of).collect();
-    let epoch = number(&status, "epoch")?;
-    let ring = Ring::of_datacenters(epoch, members.collect::<Result<_>>()?, owners)?;
+    let ring = Ring::of_datacenters(members.collect::<Result<_>>()?, owners)?;
     for ((_, token, _), shown) in ring.tokens().zip(tokens) {
         let end = shown.get("end").and_then(Value::as_i64);
         ensure!(end == Some(token.value()), "unexpected end token in {shown}");

@@ -57,7 +57,7 @@ impl Cluster {
     /// Returns the replica sets that requests and drivers use.
     fn sets(&self, strategy: &Strategy) -> Vec<Vec<HostId>> {
         let owners = self.owners.iter().flatten().copied().collect();
-        let ring = Ring::new(1, self.nodes.clone(), owners).unwrap();
+        let ring = Ring::new(self.nodes.clone(), owners).unwrap();
         let lists = ReplicaLists::new(&ring, strategy.clone());
         ring.partitions().iter().map(|partition| lists.replicas(partition).to_vec()).collect()
     }

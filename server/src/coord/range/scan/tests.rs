@@ -32,7 +32,7 @@ fn ring(nodes: usize) -> Ring {
         rack: format!("r{number}"),
     };
     let owners = (0..PARTITIONS).map(|partition| host(partition % nodes)).collect();
-    Ring::new(1, (0..nodes).map(node).collect(), owners).unwrap()
+    Ring::new((0..nodes).map(node).collect(), owners).unwrap()
 }
 
 fn placement(ring: &Ring) -> Placement {
