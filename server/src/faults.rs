@@ -407,12 +407,12 @@ impl Faults {
     #[deprecated = "write a `plant!` statement"]
     #[inline]
     pub(crate) fn has_any(self, faults: &[Fault]) -> bool {
-        IS_ENABLED && faults.iter().any(|fault| self.has(*fault))
+        faults.iter().any(|fault| self.has(*fault))
     }
 
     #[inline]
     const fn has(self, fault: Fault) -> bool {
-        self.0[fault as usize / 64] & (1 << (fault as usize % 64)) != 0
+        IS_ENABLED && self.0[fault as usize / 64] & (1 << (fault as usize % 64)) != 0
     }
 
     /// The set with one fault.
