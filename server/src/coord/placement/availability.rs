@@ -153,7 +153,8 @@ mod tests {
 
     /// A cluster with replication factor 3 and one table, with or without a sloppy quorum.
     fn cluster(nodes: u8, is_sloppy: bool) -> Snapshot {
-        let members: Vec<_> = (1..=nodes).map(member).collect();
+        let in_one_rack = |number| schema::Member { rack: member(1).rack, ..member(number) };
+        let members: Vec<_> = (1..=nodes).map(in_one_rack).collect();
         let table = create_table_with(|spec| spec.sloppy_quorum = Some(is_sloppy));
         Snapshot::new(metadata_of(&members, &[table])).unwrap()
     }
