@@ -154,8 +154,11 @@ impl Membership {
         if value.name_of(me) == name.as_deref() {
             return true;
         }
-        let is_updated =
-            value.is_formed() && self.propose_step(ReplacementChange::SetName(me, name)).await;
+        // Without a majority, the proposal would only delay this node's start.
+        if !value.is_formed() || !self.cluster.has_live_majority() {
+            return false;
+        }
+        let is_updated = self.propose_step(ReplacementChange::SetName(me, name)).await;
         if is_updated {
             tracing::info!("updated this node's name in the metadata (node.on_empty_disk)");
         }
