@@ -393,7 +393,8 @@ class TypedTable(BaseTable[T]):
     def put_many(self, items: Iterable[T], /) -> int:
         """Calls `put` for a few objects at a time, and returns their number.
 
-        Objects with one key keep their order. After an error, no more objects are taken.
+        Objects with one key keep their order. After an error, no more objects are taken, and the
+        error says how many were written.
         """
 
         def prepare(item: T) -> Prepared:

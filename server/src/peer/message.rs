@@ -476,7 +476,7 @@ pub enum PeerAnswer {
     Proposed,
     /// What the node knows about the sender's store.
     HighestEpoch {
-        /// The highest actor epoch that 0.1.4 has seen. Later releases send 0, and ignore it.
+        /// Unused, and always 0.
         epoch: u64,
         /// The highest write time bound that the store is known to have had on disk, in
         /// microseconds since the Unix epoch.

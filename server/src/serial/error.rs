@@ -15,7 +15,7 @@ use crate::coord::RowError;
 pub enum SerialError {
     #[error("{alive} of {required} replicas are alive for consistency {level}")]
     Unavailable { level: Consistency, required: u32, alive: u32 },
-    /// Only 0.1.4 uses this, for a member of an earlier release.
+    /// Unused. It keeps the positions of the later variants.
     #[error("{0}")]
     Unsupported(String),
     /// The replica cannot act as the proposer. Another one may.

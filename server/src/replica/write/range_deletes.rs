@@ -38,7 +38,7 @@ pub struct RangeDelete {
     pub start: Bytes,
     /// The key after the last one.
     pub end: Option<Bytes>,
-    /// The clock of `origin`. Release 0.1.4 ends the message before it.
+    /// The clock of `origin`. The message may end before it.
     #[serde(deserialize_with = "clock_if_present")]
     pub clock: Option<ClientClock>,
 }

@@ -3,7 +3,7 @@
 //! `pieces`, `stream` and `recent` add the operations of a session.
 //!
 //! Every request and response ends with the place of its sender's store, so no trust goes beyond
-//! the known place. Release 0.1.4 ignores these bytes, and sends none.
+//! the known place.
 
 use std::sync::Arc;
 

@@ -37,7 +37,8 @@ const DIVISIBLE: u8 = 0x7F;
 
 /// The internode encoding of one row's change. It is sent together with the row's key.
 ///
-/// The [`Origin`] and its clock follow it in a merge table, and the spared dots in a siblings table.
+/// The [`Origin`] and its clock follow it in a merge table, and the spared dots in a siblings
+/// table.
 #[derive(Serialize, Deserialize)]
 enum ForwardedChange {
     Versioned {
@@ -315,7 +316,7 @@ pub(in crate::coord) fn read_forwarded(
     Some(PartitionWrite { token, changes, level, is_divisible })
 }
 
-/// Decodes the last part of a message, which earlier releases omit.
+/// Decodes the last part of a message, which may be absent.
 fn appended<'a, T: Deserialize<'a> + Default>(rest: &'a [u8]) -> Option<T> {
     if rest.is_empty() { Some(T::default()) } else { postcard::from_bytes(rest).ok() }
 }
