@@ -120,18 +120,21 @@ fn a_new_node_records_its_name_before_it_is_ready() -> Result<()> {
 #[test]
 fn a_node_that_is_ready_without_a_recorded_name_warns() -> Result<()> {
     let mut cluster = start("volume-unrecorded", "join")?;
+    // The fourth node is no seed. It confirms the store of the restarted node.
+    cluster.node(3).start()?;
+    cluster.wait_settled(4)?;
     for node in 0..3 {
         cluster.node(node).stop()?;
     }
     let restart_offset = cluster.node(0).log()?.len();
-    // The restarted nodes cannot know whether the third one can read names.
+    // One seed of three cannot change the metadata.
     cluster.node(0).set("node.on_empty_disk=replace");
     cluster.node(0).start()?;
-    cluster.node(1).start()?;
     let log = log_before_readiness(cluster.node(0), restart_offset)?;
     assert_eq!(log.matches(UNRECORDED).count(), 1);
 
-    cluster.node(2).start()?;
+    // A member that stays down is no obstacle.
+    cluster.node(1).start()?;
     cluster.node(0).wait_logged("name in the metadata")?;
     cluster.finish()
 }
