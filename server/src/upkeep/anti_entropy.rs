@@ -13,7 +13,7 @@
 //! The rules are in [`repair::journal`] and [`repair::compare`].
 //!
 //! Invariant: only the nodes that keep a ring partition receive its rows, and only for the current
-//! table epoch. Rows are always merged, as [`Replica::apply`] does for any write.
+//! table epoch. Rows are always merged, as `Replica::apply` does for any write.
 //!
 //! Client requests never wait for anti-entropy. It runs on its own threads, and row transfers are
 //! rate-limited.
