@@ -65,11 +65,13 @@ impl HandOff {
     /// Each round starts a pass for the targets that have none.
     async fn keep_delivering(&self) {
         let log = HandOffLog::new(self.node.clone());
-        let (deliveries, mut liveness) = (Deliveries::new(log), self.node.cluster.watch_liveness());
+        let deliveries = Deliveries::new(log);
+        let mut liveness = self.node.cluster.watch_liveness();
         let (mut running, mut passes) = (BTreeSet::new(), FuturesUnordered::new());
         loop {
             liveness.mark_unchanged();
-            let (targets, now) = (self.targets().hosts(), self.node.clock.now());
+            let targets = self.targets().hosts();
+            let now = self.node.clock.now();
             self.progress.retain(&targets);
             deliveries
                 .retain(|host| targets.contains(host) && self.node.cluster.alive().contains(host));

@@ -78,7 +78,8 @@ impl IndexWorker {
     }
 
     async fn keep_building(&self) {
-        let (mut followed, mut epochs) = (None, self.node.cluster.watch_epoch());
+        let mut followed = None;
+        let mut epochs = self.node.cluster.watch_epoch();
         loop {
             let worked = self.build(&mut followed).await;
             // Queries wait for a view after CREATE and TRUNCATE, so its build starts at once.
@@ -134,7 +135,8 @@ impl IndexWorker {
     async fn keep_cleaning(&self, found_expired: &Notify) {
         let (pacer, mut sweeps) = (Pacer::one_in(CLEANUP_DIVISOR), BTreeMap::new());
         loop {
-            let (begun, was_urgent) = (self.node.clock.now(), self.is_sweep_urgent());
+            let begun = self.node.clock.now();
+            let was_urgent = self.is_sweep_urgent();
             let (mut earlier, mut cleaned) = (std::mem::take(&mut sweeps), Ok(()));
             for index in self.indexes_with_entries() {
                 index.expired_us.store(self.node.clock.wall_us(), Ordering::Relaxed);

@@ -170,7 +170,8 @@ impl Moves {
 
     /// Returns the newest metadata if it lists this node with its current store id.
     fn snapshot(&self) -> Option<Arc<Snapshot>> {
-        let (me, store) = (self.node.cluster.me(), self.node.replica.store_identity().store);
+        let me = self.node.cluster.me();
+        let store = self.node.replica.store_identity().store;
         let snapshot = self.node.cluster.snapshot()?;
         snapshot.member(me).is_some_and(|member| member.store == store).then_some(snapshot)
     }

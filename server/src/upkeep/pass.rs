@@ -129,7 +129,8 @@ impl Pass {
 
     /// Deletes the confirmations in the ring partitions that have another first replica now.
     async fn forget_foreign_confirmations(&self, snapshot: &Snapshot, table: &Table) {
-        let (ring, me) = (snapshot.ring.partitions(), self.node.cluster.me());
+        let ring = snapshot.ring.partitions();
+        let me = self.node.cluster.me();
         let table_epoch = table.table_epoch();
         let placement = &snapshot.keyspaces[&table.keyspace].placement;
         let foreign: Vec<_> =

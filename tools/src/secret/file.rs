@@ -21,7 +21,8 @@ pub(super) fn create(path: &Path, text: &str) -> io::Result<()> {
     if path.symlink_metadata().is_ok() {
         return Err(io::ErrorKind::AlreadyExists.into());
     }
-    let (folder, draft) = (File::open(directory_of(path))?, draft(path, text)?);
+    let folder = File::open(directory_of(path))?;
+    let draft = draft(path, text)?;
     draft.as_file().sync_all()?;
     draft.persist_noclobber(path)?;
     folder.sync_all()

@@ -35,7 +35,8 @@ impl HandOff {
 
     /// Measures the stand-in rows at the start, and whenever liveness has changed.
     pub(super) async fn keep_measuring(&self) {
-        let (mut liveness, mut is_due) = (self.node.cluster.watch_liveness(), true);
+        let mut liveness = self.node.cluster.watch_liveness();
+        let mut is_due = true;
         loop {
             if self.targets().hosts().is_empty() {
                 self.node.replica.stand_in_quota().set(0);
@@ -53,7 +54,9 @@ impl HandOff {
 
     /// Returns the size of the rows that this node holds as a stand-in, in bytes.
     async fn held_bytes(&self, snapshot: &Arc<Snapshot>) -> Result<u64, EngineError> {
-        let (me, mut rest, mut total) = (self.node.cluster.me(), Some(KeyRange::all()), 0);
+        let me = self.node.cluster.me();
+        let mut rest = Some(KeyRange::all());
+        let mut total = 0;
         while let Some(range) = rest {
             let snapshot = Arc::clone(snapshot);
             let piece = self.node.replica.read_in_pool(move |replica| {

@@ -105,7 +105,8 @@ impl Deliveries {
 
     /// Runs one pass, and returns `host` when the next one may start.
     pub(super) async fn deliver_to(&self, service: &HandOff, host: HostId) -> HostId {
-        let (targets, mut liveness) = (service.targets(), service.node.cluster.watch_liveness());
+        let targets = service.targets();
+        let mut liveness = service.node.cluster.watch_liveness();
         let (last, pacer) = (targets.last(host), Pacer::new(service.rate, Duration::ZERO));
         let mut epochs = service.node.cluster.watch_epoch();
         liveness.mark_unchanged();
@@ -210,7 +211,8 @@ impl Delivery<'_> {
         &self,
         rest: Option<KeyRange>,
     ) -> Result<Option<(Chunk, Option<KeyRange>)>, EngineError> {
-        let (Some(rest), replica) = (rest, &self.service.node.replica) else { return Ok(None) };
+        let Some(rest) = rest else { return Ok(None) };
+        let replica = &self.service.node.replica;
         replica.read_in_pool(move |it| batch::list(it.engine().as_ref(), &rest).map(Some)).await
     }
 

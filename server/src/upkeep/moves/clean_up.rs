@@ -48,12 +48,14 @@ impl Moves {
 
     /// Lists the unowned ring partitions that have rows, for each table.
     async fn unowned<'a>(&self, snapshot: &'a Snapshot) -> Vec<UnownedPartition<'a>> {
-        let (alive, ring) = (self.node.cluster.alive(), snapshot.ring.partitions());
+        let alive = self.node.cluster.alive();
+        let ring = snapshot.ring.partitions();
         let mut foreign: BTreeMap<&String, Vec<PartitionId>> = BTreeMap::new();
         for (keyspace, partition) in self.inputs(snapshot, &alive).foreign() {
             foreign.entry(keyspace).or_default().push(partition);
         }
-        let (engine, mut unowned) = (self.node.replica.engine().as_ref(), Vec::new());
+        let engine = self.node.replica.engine().as_ref();
+        let mut unowned = Vec::new();
         for (keyspace, partitions) in foreign {
             let entry = &snapshot.keyspaces[keyspace];
             for table in entry.tables.values() {

@@ -45,7 +45,8 @@ impl Moves {
     /// Hands over the entries that were logged until now. Returns the change that reports this
     /// node's departure, or `None` if some entries remain.
     pub(super) async fn hand_over_logs(&self) -> Option<MetadataChange> {
-        let (snapshot, host) = (self.snapshot()?, self.node.cluster.me());
+        let snapshot = self.snapshot()?;
+        let host = self.node.cluster.me();
         let (logs, store) = (&snapshot.value.change_logs, snapshot.member(host)?.store);
         if logs.is_empty() {
             return Some(MetadataChange::Left { host });
@@ -134,7 +135,8 @@ impl Moves {
 
     /// The live members that stay. Those that own ring partitions in this data center come first.
     fn heirs<'a>(&self, snapshot: &'a Snapshot, turn: usize) -> Vec<&'a Member> {
-        let (value, alive) = (&snapshot.value, self.node.cluster.alive());
+        let value = &snapshot.value;
+        let alive = self.node.cluster.alive();
         let here = value.member(self.node.cluster.me()).map(|me| &me.datacenter);
         let is_heir =
             |it: &&Member| alive.contains(&it.host) && !value.leaving.contains_key(&it.host);

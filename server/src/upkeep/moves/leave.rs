@@ -63,7 +63,8 @@ impl Moves {
     /// The other nodes then omit it from `system.peers`. A driver that reads that table closes its
     /// connections at once, and would send the writes that were in flight a second time.
     pub(super) async fn keep_dismissing_clients(&self) {
-        let (me, mut epochs) = (self.node.cluster.me(), self.node.cluster.watch_epoch());
+        let me = self.node.cluster.me();
+        let mut epochs = self.node.cluster.watch_epoch();
         let mut was_hidden = false;
         loop {
             if let Some(snapshot) =
@@ -83,7 +84,8 @@ impl Moves {
 
     /// Proposes that this node has left, if the other nodes have all its data.
     pub(super) async fn leave(&self, snapshot: &Snapshot) {
-        let (me, now) = (self.node.cluster.me(), self.node.clock.now());
+        let me = self.node.cluster.me();
+        let now = self.node.clock.now();
         if snapshot.value.leaving.get(&me) != Some(&Leaving::Decommissioning) {
             return;
         }
@@ -121,7 +123,8 @@ impl Moves {
     /// Waits for the metadata to show that this node has left. Returns `false` on a timeout or if
     /// the decommission was cancelled.
     async fn is_out(&self) -> bool {
-        let (me, until) = (self.node.cluster.me(), self.node.clock.now() + CLOSED_MAX);
+        let me = self.node.cluster.me();
+        let until = self.node.clock.now() + CLOSED_MAX;
         while self.node.clock.now() < until {
             let now = self.node.cluster.snapshot();
             match now.as_ref().map(|now| (now.member(me), now.value.leaving.get(&me))) {
