@@ -25,9 +25,9 @@ use load::Load;
 use page::{Reader, SHELL};
 
 /// The limit for the shipped image, which `make prove-image` names in `CONTAINER_IMAGE`, and for
-/// that of the program under test, whose 16 codegen units have more code and symbols.
+/// that of the program under test. That can be the published build, which inlines more code.
 const SHIPPED_BYTES_MAX: u64 = 74_000_000;
-const TESTED_BYTES_MAX: u64 = 77_000_000;
+const TESTED_BYTES_MAX: u64 = 85_000_000;
 
 const DEFINITIONS: &[&str] = &[
     "CREATE KEYSPACE app WITH replication = \

@@ -134,7 +134,8 @@ fn run_both(hosts: &str) -> Result<Shop> {
 fn run_readme(host: &str) -> Result<()> {
     let program = here("README.md", "python", host)?;
     let output = wait::output(python("python")?.args(["-c", &program]), Duration::from_mins(1))?;
-    ensure!(output == "['bread']\n", "README's program has printed {output:?}");
+    // The program's last comment shows its output.
+    assert_eq!(program.rsplit("# ").next(), Some(output.as_str()));
     Ok(())
 }
 
