@@ -33,6 +33,8 @@ const WAY_OUT: &str = "upgrade all nodes to 0.1.6 first, or stop all nodes";
 
 /// Unpacks a released program. Returns it with the directory that holds it.
 fn released(release: &str) -> Result<(PathBuf, TempDir)> {
+    let stored = place::repository().join(format!("tests/data/{release}.tar.zst"));
+    ensure!(stored.exists(), "{} is missing: each release needs its stored data", stored.display());
     let directory = place::scratch("upgrade")?;
     let program = directory.path().join("starling");
     let releases =

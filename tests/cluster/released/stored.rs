@@ -13,6 +13,10 @@
 //! - `repository` and `repository.json`: backups in an object store, and the queries of each.
 //!
 //! From the fifth release on, `encrypted` is an object store with a backup under `encrypted.key`.
+//!
+//! The sixth release's `racks` is a cluster in which `n5` waits to replace a lost member.
+//! `racks.json` has the nodes' options, and queries for before and after the replacement.
+//! `racks/copy` has found itself to be a copy of `n4`.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -48,6 +52,49 @@ fn data_of_the_fourth_release_opens_whole() -> Result<()> {
 #[test]
 fn data_of_the_fifth_release_opens_whole() -> Result<()> {
     open_data("5483fa7b")
+}
+
+#[test]
+fn data_of_the_sixth_release_opens_whole() -> Result<()> {
+    open_data("24b2b501")
+}
+
+#[test]
+fn the_sixth_release_keeps_its_racks_its_waiting_replacement_and_its_refused_copy() -> Result<()> {
+    let archive = unpack("24b2b501")?;
+    let racks = archive.path().join("racks");
+    let plan: Value = serde_json::from_slice(&fs::read(racks.with_extension("json"))?)?;
+    let mut cluster = Cluster::builder("released-racks").nodes(5).build()?;
+    for node in 0..5 {
+        let number = (node + 1).to_string();
+        let options = lines(&plan["options"], &number)?;
+        options.iter().filter(|it| **it != "--set").for_each(|it| cluster.node(node).set(it));
+        fs::rename(racks.join(format!("n{number}")), cluster.node(node).data_dir())?;
+    }
+    cluster.start_all()?;
+    let predecessor = text(&plan, "predecessor")?;
+    cluster.node(4).wait_reason(predecessor)?;
+    // The ring shows a lost member at its old address.
+    let check_all = |queries: &str, moved: usize| {
+        let mut queries = plan[queries].to_string();
+        for (address, number) in cluster.addresses().iter().zip(1..=moved) {
+            queries = queries.replace(&format!("127.0.0.{number}"), &address.to_string());
+        }
+        let queries: Vec<Value> = serde_json::from_str(&queries)?;
+        settle("the rows", || queries.iter().try_for_each(|query| check(&cluster, false, query)))
+    };
+    check_all("expected", 4)?;
+    settle("the removal", || cluster.command(0, &["remove", predecessor]))?;
+    cluster.wait_settled(5)?;
+    check_all("settled", 5)?;
+
+    cluster.kill_all()?;
+    let original = cluster.node(3);
+    original.empty()?;
+    fs::rename(racks.join("copy"), original.data_dir())?;
+    original.start()?;
+    original.expect_exit("this data directory is a copy", 1)?;
+    cluster.finish()
 }
 
 #[test]
@@ -87,7 +134,18 @@ fn each_backup_in_an_object_store_of_the_fifth_release_is_restored_whole() -> Re
 
 #[test]
 fn an_encrypted_backup_of_the_fifth_release_is_restored_whole() -> Result<()> {
-    let archive = unpack("5483fa7b")?;
+    restore_encrypted("5483fa7b")
+}
+
+#[test]
+fn each_backup_of_the_sixth_release_is_restored_whole() -> Result<()> {
+    restore("24b2b501")?;
+    restore_objects("24b2b501")?;
+    restore_encrypted("24b2b501")
+}
+
+fn restore_encrypted(release: &str) -> Result<()> {
+    let archive = unpack(release)?;
     let directory = archive.path().to_str().context("the path is not UTF-8")?;
     let url = format!("file://{directory}/encrypted");
     let key = format!("{directory}/encrypted.key");
