@@ -120,7 +120,7 @@ fn a_new_node_records_its_name_before_it_is_ready() -> Result<()> {
 #[test]
 fn a_node_that_is_ready_without_a_recorded_name_warns() -> Result<()> {
     let mut cluster = start("volume-unrecorded", "join")?;
-    // The fourth node is no seed. It confirms the store of the restarted node.
+    // The fourth node is not a seed. It confirms the store of the restarted node.
     cluster.node(3).start()?;
     cluster.wait_settled(4)?;
     for node in 0..3 {
@@ -133,7 +133,7 @@ fn a_node_that_is_ready_without_a_recorded_name_warns() -> Result<()> {
     let log = log_before_readiness(cluster.node(0), restart_offset)?;
     assert_eq!(log.matches(UNRECORDED).count(), 1);
 
-    // A member that stays down is no obstacle.
+    // The name is recorded even while one member stays down.
     cluster.node(1).start()?;
     cluster.node(0).wait_logged("name in the metadata")?;
     cluster.finish()
