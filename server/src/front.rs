@@ -49,6 +49,7 @@ mod write;
 mod write_warnings;
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -150,6 +151,8 @@ pub struct Front {
     /// Closes the connections when the node drains or is about to leave the cluster. It is a child
     /// of `draining`.
     dismissed: ArcSwap<CancellationToken>,
+    /// Whether the wait for the first heartbeats is over. Before that, requests are unavailable.
+    has_heard_members: AtomicBool,
 }
 
 impl Front {
@@ -172,6 +175,7 @@ impl Front {
             places,
             role_changes: Semaphore::new(1),
             dismissed: ArcSwap::from_pointee(draining.child_token()),
+            has_heard_members: AtomicBool::new(false),
             draining,
             parts,
         }

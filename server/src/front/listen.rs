@@ -1,6 +1,8 @@
 //! The accept loop of the CQL port.
 
+use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::BytesMut;
@@ -30,10 +32,12 @@ impl Front {
     ) {
         let (pending_max, audit) = (self.parts.config.cql.pending_max, &self.parts.audit);
         let pending = PendingConnections::up_to(pending_max, "CQL", Arc::clone(audit));
+        let mut hearing = pin!(self.hear_members().fuse());
         loop {
             let accepted = tokio::select! {
                 biased;
                 () = self.draining.cancelled() => return,
+                () = &mut hearing, if !hold.is_zero() => continue,
                 accepted = pauses.accept(port.as_ref()) => accepted,
             };
             let Ok(mut connection) = accepted else {
@@ -83,13 +87,24 @@ impl Front {
         Ok(place)
     }
 
+    /// Waits for the metadata, and then for the first heartbeats of the members.
+    async fn hear_members(&self) {
+        let clock = self.parts.clock.as_ref();
+        while self.parts.cluster.snapshot_with_liveness(clock).await.is_none() {
+            tokio::time::sleep(HOLD_POLL).await;
+        }
+        self.has_heard_members.store(true, Ordering::Relaxed);
+    }
+
     /// Waits up to `limit` until the node serves clients. Many programs connect as soon as the port
     /// is open, and drivers do not repeat a refused STARTUP.
     async fn hold_while_starting(&self, limit: Duration) {
         let is_starting = || {
             let is_blocked =
                 matches!(**self.parts.phase.load(), Phase::Registering { obstacle: Some(_) });
-            self.serving().is_none() && !is_blocked && !self.is_dismissed()
+            let has_heard = self.has_heard_members.load(Ordering::Relaxed);
+            let is_ready = has_heard && self.serving().is_some();
+            !(is_ready || is_blocked || self.is_dismissed())
         };
         let deadline = self.parts.clock.now() + limit;
         while is_starting() && self.parts.clock.now() < deadline {

@@ -64,15 +64,14 @@ impl NodeParts {
     /// Starts the job that accepts clients.
     pub(super) fn serve_clients(&self, jobs: &mut Jobs, front: Arc<Front>, port: ClientPort) {
         let cluster = Arc::clone(&self.cluster);
-        let clock = Arc::clone(&self.clock);
         let phase = Arc::clone(&self.phase);
         let anti_entropy = Arc::clone(&self.anti_entropy);
         let configured = self.config.cql_bind();
         let pauses = self.introduction.pauses.watch();
-        // Correctness does not depend on the waits, so the simulation skips them to test the node
+        // Correctness does not depend on the hold, so the simulation skips it to test the node
         // in its most fragile state.
-        let waits = matches!(self.threads, Threads::Own { .. });
-        let hold = if waits { HOLD_MAX } else { Duration::ZERO };
+        let holds = matches!(self.threads, Threads::Own { .. });
+        let hold = if holds { HOLD_MAX } else { Duration::ZERO };
         jobs.start_fallible("clients", async move {
             let ClientPort { network, mut socket, initializer } = port;
             if let Some(initializer) = initializer {
@@ -89,10 +88,6 @@ impl NodeParts {
                 }
                 socket = listen(network.as_ref(), configured).await?;
                 cluster.set_initializing(false);
-            }
-            if waits {
-                // Until the node has heard from its peers, requests could only be unavailable.
-                cluster.snapshot_with_liveness(clock.as_ref()).await;
             }
             front.serve(socket, pauses, hold).await;
             Ok(())

@@ -7,7 +7,7 @@ use anyhow::{Result, ensure};
 use harness::cluster::settle;
 use harness::cql::code::BOOTSTRAPPING;
 use harness::cql::{frame_bytes, opcode, startup_body};
-use harness::{Client, Cluster, Node, log, wait};
+use harness::{Client, Cluster, Consistency, Node, log, wait};
 
 use super::assert_one_ring;
 
@@ -125,9 +125,11 @@ fn a_node_without_seeds_is_a_ring() -> Result<()> {
 fn a_node_after_the_first_keyspace_gets_its_share_by_itself() -> Result<()> {
     let mut cluster = Cluster::builder("latecomer").nodes(4).start_first(3)?;
     cluster.define_app(3, &["CREATE TABLE app.t (k int PRIMARY KEY, v text)"])?;
-    cluster.bring_up(3)?;
-    cluster.wait_schema()?;
-    let mut client = cluster.node(3).client()?;
+    cluster.node(3).start()?;
+    // The node admits its first client only after it has heard from the replicas.
+    let mut client = settle("a connection", || Client::connect(cluster.addresses()[3]))?;
+    client.rows_at("SELECT v FROM app.t WHERE k = 1", Consistency::Quorum)?;
+    cluster.wait_ready()?;
     client.run("INSERT INTO app.t (k, v) VALUES (1, 'x')")?;
     assert_eq!(client.rows("SELECT v FROM app.t WHERE k = 1")?.texts("v")?, ["x"]);
     settle("all nodes to report four hosts with tokens", || {
