@@ -70,8 +70,8 @@ impl NodeParts {
         let pauses = self.introduction.pauses.watch();
         // Correctness does not depend on the hold, so the simulation skips it to test the node
         // in its most fragile state.
-        let holds = matches!(self.threads, Threads::Own { .. });
-        let hold = if holds { HOLD_MAX } else { Duration::ZERO };
+        let waits = matches!(self.threads, Threads::Own { .. });
+        let hold = if waits { HOLD_MAX } else { Duration::ZERO };
         jobs.start_fallible("clients", async move {
             let ClientPort { network, mut socket, initializer } = port;
             if let Some(initializer) = initializer {
