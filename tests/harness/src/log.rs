@@ -13,6 +13,9 @@ pub const DAMAGE: &[&str] = &[
     "Input/output error",
     // Any job may be writing when a compaction finds the damage.
     "no longer accepts writes",
+    "the store has failed",
+    // A peer logs this if its repair session reaches a bad sector.
+    "refused: store failed",
     "rocksdb",
     "took a new store id",
     LOST_WRITES,
@@ -61,8 +64,9 @@ pub(crate) fn is_panic(line: &str) -> bool {
 mod tests {
     use super::*;
 
+    /// The first line mentions an error, but is not one.
     const LOG: &str = "\
-2026-11-20T16:10:34.100000Z  INFO starling_server::node: ready
+2026-11-20T16:10:34.100000Z  INFO starling_server::node: 0 ERROR lines
 2026-11-20T16:10:35.100000Z  WARN starling_server::membership::gossip: node 2 is down
 2026-11-20T16:10:36.100000Z ERROR starling_server::store: disk full
 ";
@@ -72,11 +76,6 @@ mod tests {
         assert_eq!(unlisted(LOG, &[]).len(), 2);
         assert_eq!(unlisted(LOG, &["is down"]).len(), 1);
         assert!(unlisted(LOG, &["is down", "disk full"]).is_empty());
-    }
-
-    #[test]
-    fn an_info_line_that_mentions_errors_is_not_reported() {
-        assert!(unlisted("2026-11-20T16:10:34Z INFO node: 0 ERROR lines", &[]).is_empty());
     }
 
     #[test]
