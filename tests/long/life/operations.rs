@@ -211,11 +211,11 @@ impl<'a> Operator<'a> {
     }
 
     /// A change position survives the next lost log only if it has passed this loss. That counts
-    /// three write timeouts after its coordinator's first read, so at the read of the next check.
+    /// three write timeouts after its coordinator's first read, so it takes a second read.
     fn pass_lost_log(&self, cluster: &Cluster) -> Result<()> {
         self.load.follow_changes(&mut cluster.nodes()[0].client()?)?;
         thread::sleep(2 * FAULT_DURATION);
-        Ok(())
+        self.load.follow_changes(&mut cluster.nodes()[0].client()?)
     }
 
     fn table(&mut self, usages: &[Usage]) -> &'a Table {
