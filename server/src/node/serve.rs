@@ -196,6 +196,9 @@ async fn serve(
         }
         ended = jobs.ended() => Err(ended),
     };
+    if matches!(outcome, Ok(Ended::Left)) {
+        parts.proposals.hand_over().await;
+    }
     match &outcome {
         Ok(_) => tracing::info!("stopping"),
         Err(ended) => tracing::error!(%ended, "stopping"),

@@ -50,6 +50,28 @@ fn the_python_driver_writes_no_row_twice_while_nodes_leave_and_restart() -> Resu
     cluster.finish()
 }
 
+/// The node proposes its last change itself, while it still takes every member for down.
+#[test]
+fn members_that_restart_during_the_last_step_learn_that_a_node_has_left() -> Result<()> {
+    let mut cluster = Cluster::builder("last-step").shipped_timeouts().nodes(4).start()?;
+    let leaver = cluster.addresses()[3];
+    cluster.node(3).pause()?;
+    cluster.command(0, &["leave", &leaver.to_string()])?;
+    cluster.nodes()[1..3].iter().try_for_each(Node::pause)?;
+    cluster.node(3).resume()?;
+    wait::until_true("the node to start leaving", READY_LIMIT, || {
+        Ok(admin::api(leaver, "status")?["members"][3]["role"] == "leaving")
+    })?;
+    (0..3).try_for_each(|node| cluster.node(node).kill())?;
+    for member in &cluster.addresses()[..3] {
+        cluster.nodes()[3].wait_logged(&format!("node {member} is down"))?;
+    }
+    (0..3).try_for_each(|node| cluster.node(node).start())?;
+    ensure!(cluster.node(3).wait_end(READY_LIMIT)?.success());
+    cluster.wait_settled(3)?;
+    cluster.finish()
+}
+
 /// Pauses two of the three seeds, and starts a node whose join must wait for them.
 fn start_joining(cluster: &mut Cluster, node: usize) -> Result<()> {
     cluster.nodes()[1..3].iter().try_for_each(Node::pause)?;

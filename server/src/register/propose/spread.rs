@@ -16,6 +16,9 @@ const SETTLE_MAX: Duration = Duration::from_secs(2);
 /// How much longer a live member has to confirm a change, before the client is warned.
 const CONFIRM_MAX: Duration = Duration::from_secs(1);
 
+/// How long a node that has left tries to tell the members.
+const HAND_OVER_MAX: Duration = Duration::from_secs(5);
+
 /// The delay before a failed notification is retried.
 const SPREAD_PAUSE: Duration = Duration::from_millis(50);
 
@@ -83,6 +86,26 @@ impl Proposals {
         });
         let lacking: Vec<HostId> = join_all(notifications).await.into_iter().flatten().collect();
         if lacking.is_empty() { Ok(()) } else { Err(lacking) }
+    }
+
+    /// Gives the metadata to the members if only this node has it, because this node is about to
+    /// exit for good. An acceptor does not learn from its own vote that a value was chosen.
+    pub async fn hand_over(&self) {
+        let Some(snapshot) = self.cluster.snapshot() else { return };
+        let epoch = snapshot.epoch();
+        let me = self.cluster.me();
+        let known = self.cluster.peer_metadata();
+        if known.iter().any(|(host, it)| *host != me && it.version.epoch >= epoch) {
+            return;
+        }
+        let others = snapshot.value.members.iter().filter(|member| member.host != me).count();
+        let spread = self.spread(epoch, self.clock.now() + HAND_OVER_MAX).await;
+        if spread.is_err_and(|lacking| lacking.len() == others) {
+            tracing::warn!(
+                "no member has confirmed that this node has left: if `starling status` still \
+                 lists it, run `starling remove {me}`"
+            );
+        }
     }
 
     /// Pings a member with `epoch` and returns whether the member then has that epoch.
