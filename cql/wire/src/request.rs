@@ -349,6 +349,20 @@ impl Execute {
 }
 
 impl QueryParams {
+    /// Returns the parameters of a request that sets only its consistency level.
+    pub fn at(consistency: Consistency) -> Self {
+        Self {
+            consistency,
+            values: Values::default(),
+            skip_metadata: false,
+            page_size: None,
+            paging_state: None,
+            serial_consistency: None,
+            timestamp_us: None,
+            overrides: None,
+        }
+    }
+
     /// Returns the client's override of the current time, in microseconds since the Unix epoch.
     pub fn now_us(&self) -> Option<i64> {
         let now_s = self.overrides.as_ref()?.now_s?;

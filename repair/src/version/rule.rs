@@ -26,6 +26,12 @@ pub trait EpochSource {
     fn next_epoch(&mut self) -> u64;
 }
 
+impl<F: FnMut() -> u64> EpochSource for F {
+    fn next_epoch(&mut self) -> u64 {
+        self()
+    }
+}
+
 /// The version vectors that a store has when it stamps or merges a row.
 #[derive(Debug, Clone, Copy)]
 pub struct MintContext<'a> {

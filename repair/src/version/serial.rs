@@ -49,7 +49,8 @@ pub fn stamp_serial(
 ) -> Result<Stamped, StampError> {
     write.context = row.vector().clone();
     write.spared.clear();
-    let epochs = SerialEpoch(actor.epoch);
+    // A shared actor has only one epoch.
+    let epochs = || actor.epoch;
     let rule = SerialRule { write_time_us: write.write_time };
     stamp(Some(row), write, &mut Minter { store: actor.store, epochs, rule })
 }
@@ -97,15 +98,6 @@ impl ActorRule for SerialRule {
 
     fn needs_fresh_epoch(&self, _: MintContext<'_>) -> bool {
         false
-    }
-}
-
-/// The only epoch of a shared actor.
-struct SerialEpoch(u64);
-
-impl EpochSource for SerialEpoch {
-    fn next_epoch(&mut self) -> u64 {
-        self.0
     }
 }
 

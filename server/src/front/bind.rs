@@ -210,21 +210,7 @@ pub(super) fn batch_params(batch: &Batch) -> QueryParams {
         serial_consistency: batch.serial_consistency,
         timestamp_us: batch.timestamp_us,
         overrides: batch.overrides.clone(),
-        ..default_params(batch.consistency)
-    }
-}
-
-/// The parameters of a request that sets only its consistency level.
-pub(super) fn default_params(consistency: types::Consistency) -> QueryParams {
-    QueryParams {
-        consistency,
-        values: Values::default(),
-        skip_metadata: false,
-        page_size: None,
-        paging_state: None,
-        serial_consistency: None,
-        timestamp_us: None,
-        overrides: None,
+        ..QueryParams::at(batch.consistency)
     }
 }
 

@@ -16,9 +16,9 @@ use schema::{Order, PartitionPrefix, RowCopy, RowKey, Snapshot, Table};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 use types::Consistency;
-use wire::{BatchKind, ErrorKind, ErrorReply, Values};
+use wire::{BatchKind, ErrorKind, ErrorReply, QueryParams, Values};
 
-use super::bind::{default_params, plan_text};
+use super::bind::plan_text;
 use super::request::{Done, InFlightRequest, Outcome, StatementRequest};
 use super::statement::{KnownStatement, unprepared};
 use super::{Front, errors};
@@ -152,7 +152,7 @@ impl Front {
         let texts = Budget::of_plan();
         let planned = statements.iter().map(|it| self.plan_statement(it, &snapshot, &texts));
         let planned = planned.collect::<Result<Vec<_>, _>>()?;
-        let params = default_params(level);
+        let params = QueryParams::at(level);
         let rights = Rights::anonymous();
         let own = self.bind_context(&params, ClientDriver::default(), &snapshot, &rights);
         let context = BindContext { wall_us, write_time_us, operation, ..own };

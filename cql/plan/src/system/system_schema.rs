@@ -11,12 +11,25 @@ use types::Value;
 
 use super::describe::{Described, DescribedColumn, DescribedIndex, id_of, of_table, stored};
 use super::table::{
-    Record, Rows, SystemTable, View, clustering, none, partition, regular, text, text_map,
+    Record, Rows, SystemColumn, SystemTable, View, clustering, none, partition, regular, text,
+    text_map,
 };
 use crate::kept;
 use crate::view::where_clause;
 
 const LOCATOR: &str = "org.apache.cassandra.locator.";
+
+/// The columns of the two tables that are named `columns`.
+pub(super) const COLUMNS: &[SystemColumn] = &[
+    partition("keyspace_name", "text"),
+    clustering("table_name", "text"),
+    clustering("column_name", "text"),
+    regular("clustering_order", "text"),
+    regular("column_name_bytes", "blob"),
+    regular("kind", "text"),
+    regular("position", "int"),
+    regular("type", "text"),
+];
 
 /// Appends the option columns that `tables` and `views` share.
 macro_rules! with_options {
@@ -70,16 +83,7 @@ pub(super) const TABLES: &[SystemTable] = &[
         keyspace: "system_schema",
         name: "columns",
         comment: "column definitions",
-        columns: &[
-            partition("keyspace_name", "text"),
-            clustering("table_name", "text"),
-            clustering("column_name", "text"),
-            regular("clustering_order", "text"),
-            regular("column_name_bytes", "blob"),
-            regular("kind", "text"),
-            regular("position", "int"),
-            regular("type", "text"),
-        ],
+        columns: COLUMNS,
         rows: Rows::Of(columns),
     },
     SystemTable {

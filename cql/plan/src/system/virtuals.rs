@@ -6,7 +6,7 @@
 use types::Value;
 
 use super::describe::virtuals;
-use super::system_schema::column_rows;
+use super::system_schema::{COLUMNS, column_rows};
 use super::table::{Record, Rows, SystemTable, View, clustering, partition, regular, text};
 
 pub(super) const VIEWS: &[SystemTable] = &[SystemTable {
@@ -27,16 +27,7 @@ pub(super) const SCHEMA: &[SystemTable] = &[
         keyspace: "system_virtual_schema",
         name: "columns",
         comment: "virtual column definitions",
-        columns: &[
-            partition("keyspace_name", "text"),
-            clustering("table_name", "text"),
-            clustering("column_name", "text"),
-            regular("clustering_order", "text"),
-            regular("column_name_bytes", "blob"),
-            regular("kind", "text"),
-            regular("position", "int"),
-            regular("type", "text"),
-        ],
+        columns: COLUMNS,
         rows: Rows::Of(|view| column_rows(&virtuals(view))),
     },
     SystemTable {

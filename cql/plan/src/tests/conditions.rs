@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use repair::cells::{Ranges, merge_encoded};
-use repair::version::{Actor, EpochSource, Minter, SafeRule, Siblings, stamp};
+use repair::version::{Actor, Minter, SafeRule, Siblings, stamp};
 use ring::StoreId;
 use schema::{Conflict, ReplicaMutation, RowCopy, RowKey};
 
@@ -34,13 +34,6 @@ struct Replica {
     /// The warnings of the last conditional statement.
     warnings: Vec<String>,
     epochs: u64,
-}
-
-impl EpochSource for &mut Replica {
-    fn next_epoch(&mut self) -> u64 {
-        self.epochs += 1;
-        self.epochs
-    }
 }
 
 impl Replica {
@@ -185,8 +178,11 @@ impl Replica {
                 ReplicaMutation::Cells { key, operand } => (key, operand),
                 ReplicaMutation::Versioned { key, write } => {
                     let local = self.fetch(&key).and_then(RowCopy::into_siblings);
-                    let mut minter =
-                        Minter { store: StoreId(1), epochs: &mut *self, rule: SafeRule };
+                    let epochs = || {
+                        self.epochs += 1;
+                        self.epochs
+                    };
+                    let mut minter = Minter { store: StoreId(1), epochs, rule: SafeRule };
                     let row = stamp(local.as_ref(), &write, &mut minter).unwrap().row;
                     (key.into(), row.encode().into())
                 }

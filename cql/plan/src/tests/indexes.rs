@@ -10,7 +10,7 @@ mod rounds;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use repair::version::{EpochSource, Minter, SafeRule, Siblings, stamp};
+use repair::version::{Minter, SafeRule, Siblings, stamp};
 use ring::StoreId;
 use schema::{
     Analyzer, Index, IndexClass, IndexId, IndexSearch, IndexTarget, Indexer, ReplicaMutation,
@@ -54,14 +54,6 @@ const PLAIN: Server = Server {
     evaluates: false,
 };
 const SEARCHING: Server = Server { search: Some(0), ..PLAIN };
-
-struct FirstEpoch;
-
-impl EpochSource for FirstEpoch {
-    fn next_epoch(&mut self) -> u64 {
-        1
-    }
-}
 
 impl Indexed {
     /// Creates the table. Its columns may use the type `pair`.
@@ -127,7 +119,7 @@ impl Indexed {
                     let local = row.as_siblings().filter(|_| supersedes).filter(has_one_base);
                     write.context = local.map(|row| row.vector().clone()).unwrap_or_default();
                     let store = StoreId(self.operands.len() as u128);
-                    let mut minter = Minter { store, epochs: FirstEpoch, rule: SafeRule };
+                    let mut minter = Minter { store, epochs: || 1, rule: SafeRule };
                     stamp(local, &write, &mut minter).unwrap().row.encode().into()
                 }
             };

@@ -38,11 +38,11 @@ pub(super) enum Which {
 }
 
 #[derive(Debug, Clone)]
-struct Query {
-    which: Which,
-    is_distinct: bool,
-    per_partition: Option<u32>,
-    limit: Option<u32>,
+pub(super) struct Query<W> {
+    pub(super) which: W,
+    pub(super) is_distinct: bool,
+    pub(super) per_partition: Option<u32>,
+    pub(super) limit: Option<u32>,
 }
 
 /// The rows as replicas store them, with helpers that measure the cost of reading them.
@@ -211,7 +211,7 @@ pub(super) fn limit_clauses(per_partition: Option<u32>, limit: Option<u32>) -> S
     per_partition.into_iter().chain(limit).collect()
 }
 
-impl Query {
+impl Query<Which> {
     fn text(&self) -> String {
         let selections = if self.is_distinct { "DISTINCT p" } else { "v" };
         let limits = limit_clauses(self.per_partition, self.limit);
@@ -264,7 +264,7 @@ pub(super) fn which() -> impl Strategy<Value = Which> {
     ]
 }
 
-fn query() -> impl Strategy<Value = Query> {
+fn query() -> impl Strategy<Value = Query<Which>> {
     let limits = (prop::option::of(small()), prop::option::of(small()));
     (which(), any::<bool>(), limits).prop_map(|(which, is_distinct, (per_partition, limit))| {
         let by_partition = matches!(which, Which::All | Which::Behind(_) | Which::Partitions(_));

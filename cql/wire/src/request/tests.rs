@@ -9,19 +9,6 @@ fn params(body: &str) -> Result<QueryParams, RequestError> {
     }
 }
 
-fn plain(consistency: Consistency) -> QueryParams {
-    QueryParams {
-        consistency,
-        values: Values::default(),
-        skip_metadata: false,
-        page_size: None,
-        paging_state: None,
-        serial_consistency: None,
-        timestamp_us: None,
-        overrides: None,
-    }
-}
-
 fn truncated(field: &'static str, missing: usize) -> RequestError {
     RequestError::Truncated { field, missing }
 }
@@ -83,7 +70,7 @@ fn every_part_of_params_at_once() {
         paging_state: Some(Bytes::from_static(&[0xAA, 0xBB, 0xCC])),
         serial_consistency: Some(Consistency::LocalSerial),
         timestamp_us: Some(-1),
-        ..plain(Consistency::Quorum)
+        ..QueryParams::at(Consistency::Quorum)
     };
     assert_eq!(params, expected);
     let bound = values.iter().next().unwrap();
@@ -93,13 +80,13 @@ fn every_part_of_params_at_once() {
 
 #[test]
 fn names_without_values_mean_nothing() {
-    assert_eq!(params("0001 40"), Ok(plain(Consistency::One)));
+    assert_eq!(params("0001 40"), Ok(QueryParams::at(Consistency::One)));
 }
 
 #[test]
 fn page_size_below_one_means_no_pages() {
     for size in ["00000000", "ffffffff", "80000000"] {
-        assert_eq!(params(&format!("0001 04 {size}")), Ok(plain(Consistency::One)));
+        assert_eq!(params(&format!("0001 04 {size}")), Ok(QueryParams::at(Consistency::One)));
     }
 }
 

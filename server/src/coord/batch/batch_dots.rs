@@ -287,15 +287,5 @@ impl ActorRule for Lane<'_> {
     }
 }
 
-/// A placeholder [`EpochSource`]. A [`Lane`] already has its actor.
-#[derive(Debug)]
-pub(super) struct NoEpochs;
-
-impl EpochSource for NoEpochs {
-    fn next_epoch(&mut self) -> u64 {
-        0
-    }
-}
-
 #[cfg(test)]
 mod tests;

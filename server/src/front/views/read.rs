@@ -13,7 +13,6 @@ use wire::{ErrorKind, ErrorReply, QueryParams};
 
 use super::gathered::Coverage;
 use crate::front::Front;
-use crate::front::bind::default_params;
 use crate::front::statement::parse;
 
 /// The time limit of [`Front::view`].
@@ -106,7 +105,7 @@ impl Front {
         paging_state: Option<Bytes>,
         actor: Option<&Actor>,
     ) -> Result<(LocalRows, Coverage), ErrorReply> {
-        let params = QueryParams { paging_state, ..default_params(Consistency::One) };
+        let params = QueryParams { paging_state, ..QueryParams::at(Consistency::One) };
         let snapshot = self.snapshot()?;
         let prepared = plan::prepare(select, None, &snapshot)?;
         // Without a role, the admin port or the requesting node has checked its client.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use repair::cells::{Expiry, ListEnd, Ranges, Row, WriteStamp, list_path};
 use repair::changes::{ChangeId, LogEntry};
-use repair::version::{EpochSource, Minter, SafeRule, Siblings, stamp};
+use repair::version::{Minter, SafeRule, Siblings, stamp};
 use ring::StoreId;
 use schema::{ReplicaMutation, RowChange};
 
@@ -20,13 +20,6 @@ struct Replica {
     fixture: Fixture,
     rows: BTreeMap<Bytes, Siblings>,
     epochs: u64,
-}
-
-impl EpochSource for &mut Replica {
-    fn next_epoch(&mut self) -> u64 {
-        self.epochs += 1;
-        self.epochs
-    }
 }
 
 impl Replica {
@@ -58,7 +51,11 @@ impl Replica {
         if let Some(local) = local.as_ref().filter(|_| reads_first) {
             write.context = local.vector().clone();
         }
-        let mut minter = Minter { store: StoreId(1), epochs: &mut *self, rule: SafeRule };
+        let epochs = || {
+            self.epochs += 1;
+            self.epochs
+        };
+        let mut minter = Minter { store: StoreId(1), epochs, rule: SafeRule };
         let row = stamp(local.as_ref(), &write, &mut minter).unwrap().row;
         let logged = entry(key.clone(), row.encode().into());
         self.rows.insert(key, row);

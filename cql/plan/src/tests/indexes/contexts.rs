@@ -4,7 +4,7 @@ use repair::version::{Minter, SafeRule, stamp};
 use ring::StoreId;
 use schema::{IndexClass, IndexTarget, ReplicaMutation, RowCopy, Similarity};
 
-use super::{FirstEpoch, Indexed, PLAIN, SEARCHING, Server};
+use super::{Indexed, PLAIN, SEARCHING, Server};
 use crate::Plan;
 use crate::fixture::{changes_of, hex, shown};
 
@@ -81,7 +81,7 @@ impl Indexed {
             assert!(!change.reads_first);
             spares |= !write.spared.is_empty();
             let row = self.rows.get_mut(key.as_bytes()).unwrap();
-            let mut minter = Minter { store: StoreId(99), epochs: FirstEpoch, rule: SafeRule };
+            let mut minter = Minter { store: StoreId(99), epochs: || 1, rule: SafeRule };
             *row = RowCopy::Siblings(stamp(row.as_siblings(), &write, &mut minter).unwrap().row);
         }
         assert_eq!(changes.warnings.len(), usize::from(spares));

@@ -7,7 +7,7 @@ use proptest::prelude::*;
 use repair::version::{Expiry, Version};
 use schema::{RowCopy, RowKey};
 
-use super::super::walks::{Stored, limit_clauses, token};
+use super::super::walks::{Query, Stored, limit_clauses, token};
 use super::fixture;
 use crate::fixture::{row, small, version};
 
@@ -27,14 +27,6 @@ enum Which {
     One(bool),
     /// The rows after this one.
     Above(i32, bool),
-}
-
-#[derive(Debug, Clone)]
-struct Query {
-    which: Which,
-    is_distinct: bool,
-    per_partition: Option<u32>,
-    limit: Option<u32>,
 }
 
 fn stored(model: &Model) -> Stored {
@@ -69,7 +61,7 @@ fn stored(model: &Model) -> Stored {
     Stored { fixture, rows }
 }
 
-impl Query {
+impl Query<Which> {
     fn text(&self) -> String {
         let order = |is_reverse| if is_reverse { " ORDER BY c DESC" } else { "" };
         let which = match self.which {
@@ -130,7 +122,7 @@ fn partition() -> impl Strategy<Value = Partition> {
     (prop::option::of(0..3_usize), rows).prop_map(|(statics, rows)| Partition { statics, rows })
 }
 
-fn query() -> impl Strategy<Value = Query> {
+fn query() -> impl Strategy<Value = Query<Which>> {
     let which = prop_oneof![
         Just(Which::All),
         Just(Which::Some),

@@ -23,7 +23,7 @@ fn batch_after<'a>(
     let (batch, seen) = (dots.begin(), VersionVector::from_iter(seen.to_vec()));
     let lane = batch.reuse(&seen, of_all).unwrap_or_else(|| batch.fresh(|| StoreId(9)));
     let context = MintContext { store: lane.store(), local: Some(&seen), incoming: &seen };
-    let dot = lane.mint(context, &mut NoEpochs).unwrap();
+    let dot = lane.mint(context, &mut || 0).unwrap();
     batch.minted(&lane, Some(dot));
     (batch, dot)
 }
@@ -138,5 +138,5 @@ fn a_dot_follows_the_row_even_if_the_sequence_was_rolled_back() {
     let lane = batch.reuse(&row, Some(dots.read_start())).unwrap();
     let blind = VersionVector::default();
     let seen = MintContext { store: lane.store(), local: Some(&row), incoming: &blind };
-    assert_eq!(lane.mint(seen, &mut NoEpochs).unwrap().counter.get(), 1_001);
+    assert_eq!(lane.mint(seen, &mut || 0).unwrap().counter.get(), 1_001);
 }

@@ -22,7 +22,7 @@ use tokio::time::{Instant, timeout_at};
 use types::Consistency;
 
 use super::LoggedBatches;
-use crate::coord::batch::batch_dots::{Lane, NoEpochs, Reservations};
+use crate::coord::batch::batch_dots::{Lane, Reservations};
 use crate::coord::error::{BatchError, ReadError, RowError, WriteError};
 use crate::coord::write::drive::read_first::{FirstRead, ReadPurpose};
 use crate::coord::write::{WriteResult, WrittenRow};
@@ -138,7 +138,8 @@ impl LoggedBatches<'_> {
             if let Change::Cells(cells) = &mut write.change {
                 cells.replaceable = replaceable.clone();
             }
-            let mut minter = Minter { store: lane.store(), epochs: NoEpochs, rule: &lane };
+            // A lane already has its actor, so it takes no epoch.
+            let mut minter = Minter { store: lane.store(), epochs: || 0, rule: &lane };
             let stamped = stamp_after(Some(&row), &write, &own, &mut minter)
                 .and_then(|stamped| rewritten.count(&write, &stamped).map(|()| stamped))
                 .map_err(|error| refused(of_stamp(&error, changed.level)))?;
