@@ -286,7 +286,7 @@ pub(crate) const STATEMENTS: &[Topic] = &[
     topic(
         &["INSERT"],
         "INSERT INTO table (column, …) VALUES (value, …) | JSON 'text' [IF NOT EXISTS] [USING \
-         CONTEXT blob AND TTL n AND …] [RETURNING *];",
+         CONTEXT blob AND TTL n | EXPIRY timestamp AND …] [RETURNING *];",
         "writes a new version of a row, which replaces the versions that the context covers; see \
          also HELP BULK",
     ),
@@ -307,7 +307,8 @@ pub(crate) const STATEMENTS: &[Topic] = &[
          [PER PARTITION LIMIT n] [LIMIT n] [ALLOW FILTERING] [USING CONSISTENCY level AND CONTEXT \
          blob];",
         "reads rows, returning one result row for each live version; context(), sibling_count(), \
-         writetime() and writenode() can be selected, and conflicts(column) on a merge table",
+         expiry(), writetime() and writenode() can be selected, and conflicts(column) on a merge \
+         table",
     ),
     topic(
         &["TRUNCATE"],
@@ -316,9 +317,9 @@ pub(crate) const STATEMENTS: &[Topic] = &[
     ),
     topic(
         &["UPDATE"],
-        "UPDATE table [USING CONTEXT blob AND TTL n AND IDEMPOTENCY KEY blob AND …] SET column = \
-         value, counter = counter + n, … WHERE relations [IF EXISTS | IF conditions] [RETURNING \
-         *];",
+        "UPDATE table [USING CONTEXT blob AND TTL n | EXPIRY timestamp AND IDEMPOTENCY KEY blob \
+         AND …] SET column = value, counter = counter + n, … WHERE relations [IF EXISTS | IF \
+         conditions] [RETURNING *];",
         "writes some columns of a row; the others keep their values from the version that the \
          write replaces; see also HELP COUNTERS and HELP BULK",
     ),

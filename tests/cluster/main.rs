@@ -19,6 +19,7 @@ mod consistency;
 mod copies;
 mod estimates;
 mod events;
+mod expiry;
 mod formation;
 mod handoff;
 mod indexes;

@@ -13,6 +13,7 @@ use super::condition::ConditionPlan;
 use super::conditional::{BindInputs, ConditionalPlan, RowCondition};
 use super::context::BindContext;
 use super::error::{ConditionError, PlanError};
+use super::expiry::expiry_clock_us;
 use super::plan::Plan;
 use super::using::Verb;
 use super::write::WriteTarget;
@@ -36,7 +37,8 @@ impl ConditionalBinder {
     /// the client's time, with which one client could end the lease of another. A TTL starts by the
     /// proposer's clock, by which it also ends.
     pub(super) fn context<'a>(request: &BindContext<'a>) -> BindContext<'a> {
-        BindContext { now_us: request.own_wall_us, client_timestamp_us: None, ..*request }
+        let now_us = expiry_clock_us(request.own_wall_us);
+        BindContext { now_us, client_timestamp_us: None, ..*request }
     }
 
     /// Adds a statement, which need not have a condition.

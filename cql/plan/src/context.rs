@@ -28,8 +28,8 @@ impl LivePeers for BTreeMap<HostId, PeerMetadata> {
 #[derive(Debug, Clone, Copy)]
 pub struct BindContext<'a> {
     /// The time used for expiry, in microseconds since the Unix epoch. Data that has expired by
-    /// then is not returned, and new TTLs start then. It is the wall clock unless the client
-    /// supplies a time.
+    /// then is not returned, and new TTLs start then. It is the
+    /// [expiry clock](crate::expiry_clock_us) unless the client supplies a time.
     pub now_us: i64,
     /// The wall clock, in microseconds since the Unix epoch. Used for everything except expiry.
     pub wall_us: i64,

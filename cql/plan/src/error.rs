@@ -277,6 +277,14 @@ pub enum PlanError {
         /// The maximum, in seconds.
         max: i32,
     },
+    #[error("USING TTL and USING EXPIRY both say when the values expire: give only one")]
+    TtlAndExpiry,
+    /// An expiry that is empty, or more than twenty years away. It probably has the wrong unit.
+    #[error(
+        "USING EXPIRY needs null, or a timestamp within 20 years of now: a number counts \
+         milliseconds since 1970"
+    )]
+    ExpiryRange,
     #[error("USING {attribute} is not allowed in {verb}")]
     Attribute { attribute: &'static str, verb: &'static str },
     #[error(
@@ -306,6 +314,8 @@ pub enum PlanError {
     KeyTwice { first: usize, second: usize },
     #[error("Global TTL on the BATCH statement is not supported.")]
     BatchTtl,
+    #[error("USING EXPIRY belongs to the statements of the BATCH")]
+    BatchExpiry,
     #[error("USING CONTEXT belongs to one statement of the BATCH: a context covers one row")]
     BatchContext,
     #[error("Timestamp must be set either on BATCH or individual statements")]

@@ -128,6 +128,7 @@ impl Function {
                 | FunctionId::ChangePosition
                 | FunctionId::Context
                 | FunctionId::Count
+                | FunctionId::Expiry
                 | FunctionId::Max
                 | FunctionId::MaxWriteTime
                 | FunctionId::Min

@@ -36,6 +36,7 @@ mod decision;
 mod delete;
 mod describe;
 mod error;
+mod expiry;
 mod filter;
 mod found;
 mod functions;
@@ -92,6 +93,7 @@ pub use error::{
     DefinitionError, DescribeError, FilterError, GroupError, IndexDefinitionError, JsonError,
     LookupError, NearestError, OverBudget, PlanError, Resource, RoleError, StaticError, ViewError,
 };
+pub use expiry::expiry_clock_us;
 pub use found::FoundRows;
 pub use guard::{Guardrail, Guardrails};
 pub use idempotency::KeyRequest;

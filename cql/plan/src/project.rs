@@ -8,8 +8,8 @@
 //!
 //! Result columns are named as in Cassandra: by alias, by column name, or by the text of the call
 //! (`writetime(v)`, `system.token(k)`, `count`). Starling adds `conflicts()`, `context()`,
-//! `sibling_count()`, `version_vector()`, `writedot()`, `writenode()`, and `writetime()` without
-//! arguments for a whole version.
+//! `expiry()`, `sibling_count()`, `version_vector()`, `writedot()`, `writenode()`, and
+//! `writetime()` without arguments for a whole version.
 //!
 //! A counter is a `bigint` in expressions. A result column is a counter if it shows one, an
 //! aggregate of one, or a value that is cast to one. Hints and functions insert such casts.
@@ -114,6 +114,10 @@ pub(super) enum ValueSource {
     ElementTimes(u32, Vec<Ends>),
     /// The remaining TTLs of the same elements, in seconds.
     ElementTtls(u32, Vec<Ends>),
+    /// The time at which the result row disappears.
+    RowExpiry,
+    /// The time at which the column with this id, or one element of it, becomes null.
+    Expiry(u32, Option<Inner>),
     /// A property of an event of the change stream.
     Change(ChangeField),
     /// The constant or marker at this index.
@@ -277,6 +281,9 @@ impl Projection {
     }
 
     fn unused_collections(&self) -> Vec<u32> {
+        if self.shows(&|of| *of == ValueSource::RowExpiry) {
+            return Vec::new();
+        }
         let regular = self.table.columns.iter().filter(|it| !it.kind.is_key());
         let ids = regular.filter(|it| is_collection(&it.ty)).map(|it| it.id.0);
         let unused = RefCell::new(ids.collect::<BTreeSet<_>>());
@@ -364,6 +371,7 @@ impl ValueSource {
             | Self::Conflicts(id)
             | Self::WriteTime(id)
             | Self::Ttl(id)
+            | Self::Expiry(id, _)
             | Self::ElementTime(id, _)
             | Self::ElementTtl(id, _)
             | Self::ElementTimes(id, _)
@@ -373,6 +381,7 @@ impl ValueSource {
             | Self::Context
             | Self::SiblingCount
             | Self::Token
+            | Self::RowExpiry
             | Self::VersionTime
             | Self::WriteNode
             | Self::WriteDot
@@ -529,9 +538,15 @@ impl Resolver<'_, '_> {
                 Ok(Named::each(CqlType::Bigint, ValueSource::VersionTime, "writetime()"))
             }
             Some(FunctionId::Token) => self.token(arguments),
-            Some(id @ (FunctionId::WriteTime | FunctionId::MaxWriteTime | FunctionId::Ttl)) => {
-                self.write_time(id, name, arguments)
+            Some(FunctionId::Expiry) if arguments.is_empty() => {
+                Ok(Named::each(CqlType::Timestamp, ValueSource::RowExpiry, "expiry()"))
             }
+            Some(
+                id @ (FunctionId::WriteTime
+                | FunctionId::MaxWriteTime
+                | FunctionId::Ttl
+                | FunctionId::Expiry),
+            ) => self.write_time(id, name, arguments),
             _ => self.of_values(name, arguments)?.ok_or_else(unknown),
         }
     }

@@ -63,6 +63,7 @@ fn is_of_stored_row(of: &ValueSource) -> bool {
     matches!(
         of,
         ValueSource::Context
+            | ValueSource::RowExpiry
             | ValueSource::SiblingCount
             | ValueSource::VersionTime
             | ValueSource::VersionVector

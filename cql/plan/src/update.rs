@@ -47,6 +47,9 @@ impl UpdatePlan {
         if increments && update.using.ttl().is_some() {
             return Err(CounterError::Ttl.into());
         }
+        if increments && update.using.expiry().is_some() {
+            return Err(CounterError::Expiry.into());
+        }
         if using.has_idempotency_key() && !increments {
             return Err(CounterError::KeyWithoutIncrement.into());
         }

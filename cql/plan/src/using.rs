@@ -1,5 +1,5 @@
-//! Plans the USING attributes: TTL, timestamp, causal context, idempotency key and consistency
-//! level.
+//! Plans the USING attributes: TTL or expiry, timestamp, causal context, idempotency key and
+//! consistency level.
 //!
 //! A context is verified against the single row that the statement addresses. Contexts of other
 //! rows, tables or clusters are rejected.
@@ -14,11 +14,8 @@ use types::{Consistency, CqlType};
 use super::bind::{Bound, BoundValues, Expression, Markers};
 use super::context::BindContext;
 use super::error::{CounterError, PlanError, StaticError};
+use super::expiry::ExpiryPlan;
 use super::seal::{Opener, Purpose, SealError, increment, pair};
-
-/// The maximum TTL: twenty years, in seconds.
-pub(super) const TTL_MAX: i32 = 630_720_000;
-const US_PER_SECOND: i64 = 1_000_000;
 
 /// The kind of statement.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -52,9 +49,7 @@ impl Verb {
 /// The USING attributes of a statement, before values are bound.
 #[derive(Debug, Clone, Default)]
 pub(super) struct UsingPlan {
-    ttl: Option<Expression>,
-    /// The table's default TTL in seconds. 0 means no TTL.
-    default_ttl: i32,
+    expiry: ExpiryPlan,
     timestamp: Option<Expression>,
     context: Option<Expression>,
     idempotency_key: Option<Expression>,
@@ -71,15 +66,15 @@ impl UsingPlan {
     ) -> Result<Self, PlanError> {
         let mut plan = Self { level: using.consistency(), ..Self::default() };
         if verb.sets_columns() {
-            plan.default_ttl = i32::try_from(table.default_ttl).unwrap_or(TTL_MAX).min(TTL_MAX);
+            plan.expiry = ExpiryPlan::new(using, table, markers)?;
         }
         for attribute in &using.attributes {
             match attribute {
                 Attribute::Ttl(_) if !verb.sets_columns() => {
                     return Err(PlanError::Attribute { attribute: "TTL", verb: verb.name() });
                 }
-                Attribute::Ttl(term) => {
-                    plan.ttl = Some(markers.expression(term, "[ttl]", &CqlType::Int)?);
+                Attribute::Expiry(_) if !verb.sets_columns() => {
+                    return Err(PlanError::Attribute { attribute: "EXPIRY", verb: verb.name() });
                 }
                 Attribute::Timestamp(_) if verb == Verb::Select => {
                     return Err(PlanError::Attribute { attribute: "TIMESTAMP", verb: verb.name() });
@@ -108,7 +103,10 @@ impl UsingPlan {
                     let attribute = "CHANGES AFTER";
                     return Err(PlanError::Attribute { attribute, verb: verb.name() });
                 }
-                Attribute::ChangesAfter(_) | Attribute::Consistency(..) => {}
+                Attribute::Ttl(_)
+                | Attribute::Expiry(_)
+                | Attribute::ChangesAfter(_)
+                | Attribute::Consistency(..) => {}
             }
         }
         Ok(plan)
@@ -146,6 +144,7 @@ impl UsingPlan {
         for attribute in &using.attributes {
             match attribute {
                 Attribute::Ttl(_) => return Err(PlanError::BatchTtl),
+                Attribute::Expiry(_) => return Err(PlanError::BatchExpiry),
                 Attribute::Context(_) => return Err(PlanError::BatchContext),
                 Attribute::IdempotencyKey(_) => {
                     return Err(PlanError::InBatch { what: "USING IDEMPOTENCY KEY" });
@@ -214,25 +213,13 @@ impl UsingPlan {
         Ok(timestamp)
     }
 
-    /// Returns the expiry of the written data. The statement's TTL overrides the table's default. A
-    /// TTL of 0 or null means no expiry.
+    /// Returns the expiry of the written data.
     pub(super) fn expiry(
         &self,
         values: &BoundValues<'_>,
         now_us: i64,
     ) -> Result<Expiry, PlanError> {
-        let ttl = match &self.ttl {
-            Some(ttl) if ttl.bind(values)? != Bound::Unset => {
-                ttl.bind_int_or_null(values)?.unwrap_or(0)
-            }
-            _ => self.default_ttl,
-        };
-        match ttl {
-            0 => Ok(Expiry::Never),
-            ttl if ttl < 0 => Err(PlanError::TtlNegative { ttl }),
-            ttl if ttl > TTL_MAX => Err(PlanError::TtlTooLarge { ttl, max: TTL_MAX }),
-            ttl => Ok(Expiry::At(now_us.saturating_add(i64::from(ttl) * US_PER_SECOND))),
-        }
+        self.expiry.bind(values, now_us)
     }
 
     /// Returns the client's causal context for the row, or `None` without USING CONTEXT. Null is

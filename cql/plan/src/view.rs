@@ -37,9 +37,10 @@ pub(super) fn check_select(select: &Select, table: &Table) -> Result<(), ViewErr
 }
 
 /// Rejects the functions that are about all versions of a row. In a view, those versions may be
-/// under different keys.
+/// under different keys. A row can also leave the view before its `expiry()`.
 pub(super) fn check_projection(shown: &Projection, table: &Table) -> Result<(), ViewError> {
     refuse(table, "context()", || shown.shows_context())?;
+    refuse(table, "expiry()", || shown.shows(&|of| *of == ValueSource::RowExpiry))?;
     refuse(table, "sibling_count()", || shown.shows(&|of| *of == ValueSource::SiblingCount))
 }
 

@@ -151,6 +151,8 @@ pub struct Using {
 pub enum Attribute {
     /// `TTL n`: an integer or a marker.
     Ttl(Term),
+    /// `EXPIRY t`: a timestamp, or null for never.
+    Expiry(Term),
     /// `TIMESTAMP n`: an integer or a marker.
     Timestamp(Term),
     /// `CONTEXT c`: a blob or a marker.
@@ -173,6 +175,14 @@ impl Using {
     pub fn ttl(&self) -> Option<&Term> {
         self.find(|attribute| match attribute {
             Attribute::Ttl(term) => Some(term),
+            _ => None,
+        })
+    }
+
+    /// The operand of EXPIRY.
+    pub fn expiry(&self) -> Option<&Term> {
+        self.find(|attribute| match attribute {
+            Attribute::Expiry(term) => Some(term),
             _ => None,
         })
     }

@@ -110,6 +110,7 @@ pub enum FunctionId {
     CurrentTime,
     CurrentTimestamp,
     Exp,
+    Expiry,
     Floor,
     FromJson,
     IdempotencyKey,
@@ -300,6 +301,13 @@ pub const FUNCTIONS: &[Function] = &[
         "a new timeuuid for the current time",
     ),
     function!(FunctionId::Exp, "exp", &[], NUMBER, "e to the power of a number"),
+    function!(
+        FunctionId::Expiry,
+        "expiry",
+        &[],
+        &[Form { takes: &[Column], optional: 1, gives: ReturnType::Is(CqlType::Timestamp) }],
+        "when a column's value expires, or null for never; without an argument, when the row does",
+    ),
     function!(
         FunctionId::Floor,
         "floor",

@@ -108,7 +108,7 @@ impl<'a> MarkerCollector<'a> {
             }
         }
         if batch.is_one_insert {
-            // All rows have the same markers for TTL and TIMESTAMP.
+            // All rows have the same markers for TTL, EXPIRY and TIMESTAMP.
             self.0.sort_by_key(|marker| marker.index);
             self.0.dedup_by_key(|marker| marker.index);
         }
@@ -118,6 +118,7 @@ impl<'a> MarkerCollector<'a> {
         for attribute in &using.attributes {
             match attribute {
                 Attribute::Ttl(term)
+                | Attribute::Expiry(term)
                 | Attribute::Timestamp(term)
                 | Attribute::Context(term)
                 | Attribute::ChangesAfter(term)

@@ -193,6 +193,7 @@ impl Display for Attribute {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         match self {
             Self::Ttl(term) => write!(f, "TTL {term}"),
+            Self::Expiry(term) => write!(f, "EXPIRY {term}"),
             Self::Timestamp(term) => write!(f, "TIMESTAMP {term}"),
             Self::Context(term) => write!(f, "CONTEXT {term}"),
             Self::IdempotencyKey(term) => write!(f, "IDEMPOTENCY KEY {term}"),

@@ -214,6 +214,10 @@ mod tests {
                    USING TTL 5"],
             ),
             (
+                "UPDATE k.t USING EXPIRY ? SET expiry = ? WHERE a = ?",
+                &["UPDATE t USING EXPIRY '2030-01-01' SET expiry = 1 WHERE a = 3"],
+            ),
+            (
                 "UPDATE k.t USING CONTEXT ? SET m[?] = ?, s = s + ? WHERE a = ? IF m[?] != ?",
                 &["UPDATE t USING CONTEXT 0x01 SET m[1] = 2, s = s + {1, 2} WHERE a = 3 \
                    IF m[4] != 5"],

@@ -31,7 +31,7 @@ pub enum Tone {
 }
 
 /// The non-reserved keywords, sorted.
-const KEYWORDS: [&str; 50] = [
+const KEYWORDS: [&str; 51] = [
     "access",
     "aggregate",
     "all",
@@ -51,6 +51,7 @@ const KEYWORDS: [&str; 50] = [
     "distinct",
     "each_quorum",
     "exists",
+    "expiry",
     "filtering",
     "group",
     "hashed",

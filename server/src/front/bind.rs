@@ -176,7 +176,7 @@ impl Front {
     ) -> BindContext<'a> {
         let wall_us = self.parts.clock.wall_us();
         BindContext {
-            now_us: params.now_us().unwrap_or(wall_us),
+            now_us: params.now_us().unwrap_or(plan::expiry_clock_us(wall_us)),
             wall_us,
             own_wall_us: wall_us,
             write_time_us: self.parts.write_clock.tick_us(),

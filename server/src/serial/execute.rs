@@ -277,7 +277,7 @@ impl Serial {
         found: &mut FoundRows,
         bytes: &mut usize,
     ) -> Result<SerialOutcome, SerialError> {
-        let now_us = self.clock.wall_us();
+        let now_us = plan::expiry_clock_us(self.clock.wall_us());
         let clock_us = self.write_clock.tick_us();
         let cluster_id = group.snapshot.value.cluster_id;
         let mut actor = Actor::serial(cluster_id, group.table.id.0, group.table.epoch);

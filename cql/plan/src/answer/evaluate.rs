@@ -15,6 +15,7 @@ use types::tuple::{fields, with_fields};
 
 use crate::budget::{ITEM_BYTES, number_cost};
 use crate::error::{CounterError, PlanError};
+use crate::expiry::timestamp_ms;
 use crate::functions::{Calls, cast};
 use crate::project::{
     ChangeField, Ends, Inner, Projection, ResolvedSelector, ValueSource, is_collection,
@@ -255,6 +256,14 @@ impl ResultRow<'_> {
             ValueSource::ElementTtls(id, slices) => self.of_elements(*id, slices, |cell| {
                 self.seconds_left(cell.expiry).map(|left| left.to_be_bytes().to_vec())
             })?,
+            ValueSource::RowExpiry => self.row_expiry()?.and_then(timestamp_of),
+            ValueSource::Expiry(id, None) => {
+                self.spend_on_elements(*id)?;
+                self.expiry(*id).and_then(timestamp_of)
+            }
+            ValueSource::Expiry(id, Some(part)) => {
+                self.element_of(*id, *part).and_then(|cell| timestamp_of(cell.expiry))
+            }
             ValueSource::Term(at) => self.term(*at).map(Cow::Borrowed),
             ValueSource::Call(function, arguments) => {
                 let values = arguments.iter().map(|shown| self.value(shown));
@@ -440,11 +449,39 @@ impl ResultRow<'_> {
         }
     }
 
+    /// Returns when this result row disappears. It mirrors [`View::living`] and
+    /// [`View::living_static`].
+    fn row_expiry(&self) -> Result<Option<Expiry>, PlanError> {
+        let Projection { table, dropped, .. } = &*self.execution.projection;
+        let latest = match self.version {
+            View::Version(version) => {
+                let is_static = self.cells.is_static;
+                let columns = version.columns.iter();
+                let values = columns.filter(|column| !is_static || !dropped.contains(&column.id));
+                values
+                    .map(|column| column.expiry)
+                    .chain(version.marker.filter(|_| !is_static))
+                    .max()
+            }
+            View::Cells(row) => {
+                let mut latest = row.marked().map(|(_, expiry)| expiry);
+                for column in table.columns.iter().filter(|column| !column.kind.is_key()) {
+                    self.spend_on_elements(column.id.0)?;
+                    latest = latest.max(latest_expiry(row, column.id.0, self.execution.now_us));
+                }
+                latest
+            }
+            View::Nothing => None,
+        };
+        Ok(latest.filter(|expiry| !expiry.is_over(self.execution.now_us)))
+    }
+
+    /// Returns when a column becomes null, or `None` if it is null.
     fn expiry(&self, id: u32) -> Option<Expiry> {
         let now = self.execution.now_us;
         match self.view_of(id) {
             View::Version(version) => version.columns.get(id, now).map(|column| column.expiry),
-            View::Cells(row) => row.cell(id, now).map(|cell| cell.expiry),
+            View::Cells(row) => latest_expiry(row, id, now),
             View::Nothing => None,
         }
     }
@@ -452,6 +489,17 @@ impl ResultRow<'_> {
     fn seconds_left(&self, expiry: Expiry) -> Option<i32> {
         seconds_left(expiry, self.execution.now_us)
     }
+}
+
+/// Returns the latest expiry of a column's live value or elements.
+fn latest_expiry(row: &cells::Row, id: u32, now: i64) -> Option<Expiry> {
+    let cells = row.elements(id, now).map(|(_, cell)| cell).chain(row.cell(id, now));
+    cells.map(|cell| cell.expiry).max()
+}
+
+/// Returns an expiry as a `timestamp`, or null for never.
+fn timestamp_of<'a>(expiry: Expiry) -> Option<Cow<'a, [u8]>> {
+    timestamp_ms(expiry).map(|instant| Cow::Owned(instant.to_be_bytes().to_vec()))
 }
 
 /// Returns the seconds until `expiry`, rounded up so that a live value has at least 1.

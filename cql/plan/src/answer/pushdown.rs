@@ -66,7 +66,8 @@ impl ResultFormat {
     pub fn row_part(&self) -> RowPart {
         let mut unused = self.execution.projection.unused.clone();
         unused.retain(|id| {
-            let is_it = |of: &ValueSource| of.column() == Some(*id);
+            let is_it =
+                |of: &ValueSource| of.column() == Some(*id) || *of == ValueSource::RowExpiry;
             let mut tested = self.filter.iter().flat_map(|it| it.tests()).flat_map(|it| &it.of);
             !tested.any(|selector| selector.has(&is_it))
                 && self.by.as_ref().is_none_or(|by| !by.projection.shows(&is_it))

@@ -12,8 +12,8 @@ use uuid::Uuid;
 
 use super::{property, storage};
 use crate::error::{DefinitionError, PlanError};
+use crate::expiry::TTL_MAX;
 use crate::kept::{self, plain};
-use crate::using::TTL_MAX;
 
 /// The table options that a statement specifies.
 #[derive(Debug, Default)]

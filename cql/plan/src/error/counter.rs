@@ -25,6 +25,8 @@ pub enum CounterError {
     Null,
     #[error("Cannot provide custom TTL for counter updates")]
     Ttl,
+    #[error("USING EXPIRY is not allowed in an increment: counters do not expire")]
+    Expiry,
     #[error("Consistency level ANY is not supported for counter updates")]
     LevelAny,
     #[error("Cannot include a counter statement in a logged batch")]

@@ -1,8 +1,9 @@
-//! Resolves `writetime()`, `max_writetime()` and `ttl()` of a column or of a part of it.
+//! Resolves `writetime()`, `max_writetime()`, `ttl()` and `expiry()` of a column or of its parts.
 //!
 //! In an LWW or merge table, each element of a non-frozen collection and each field of a non-frozen
-//! UDT is a separate cell. `writetime()` and `ttl()` of several cells are lists. Every other column is
-//! stored as one value, and its parts share its write time and TTL.
+//! UDT is a separate cell. `writetime()` and `ttl()` of several cells are lists, and `expiry()` is
+//! the latest. Every other column is stored as one value, and its parts share its write time and
+//! TTL.
 
 use schema::{Column, Conflict};
 use sql::{FunctionId, Selector};
@@ -36,15 +37,22 @@ impl Resolver<'_, '_> {
         let [argument] = arguments else { return Err(refused("one column")) };
         let name = column_of(argument).ok_or_else(|| refused("one column"))?;
         let column = column::named(self.table, name)?;
-        let is_ttl = id == FunctionId::Ttl;
         if column.kind.is_key() {
-            let function = if is_ttl { "ttl" } else { "writetime" };
+            let function = match id {
+                FunctionId::Ttl => "ttl",
+                FunctionId::Expiry => "expiry",
+                _ => "writetime",
+            };
             return Err(PlanError::FunctionOfKey { function, column: column.name.clone() });
         }
         let (part, name) = self.each(argument, None)?;
         let is_whole = matches!(argument, Selector::Column(_));
         if !is_whole && matches!(column.ty.thawed(), CqlType::List(_)) {
             return Err(refused("one column, or elements of a map or a set"));
+        }
+        let is_slice = matches!(argument, Selector::Slice { .. });
+        if is_slice && id == FunctionId::Expiry {
+            return Err(refused("one column, element or field, but no slice"));
         }
         let is_multi_cell = self.table.conflict != Conflict::Siblings && is_collection(&column.ty);
         let cells = is_multi_cell.then(|| cells_of(&part));
@@ -58,7 +66,6 @@ impl Resolver<'_, '_> {
         };
         let mut time = time_of(id, column, cells);
         if is_inside_cell {
-            let is_slice = matches!(argument, Selector::Slice { .. });
             time = called(
                 Function::IfPresent { gives: time.kind.clone(), is_slice },
                 vec![part, time],
@@ -103,12 +110,16 @@ fn cells_of(part: &ResolvedSelector) -> Cells {
     }
 }
 
-/// Returns the write time or TTL of some cells, or of a column that is stored as one value.
+/// Returns the write time, TTL or expiry of some cells, or of a column that is stored as one value.
 fn time_of(function: FunctionId, column: &Column, cells: Option<Cells>) -> ResolvedSelector {
     let (id, is_ttl) = (column.id.0, function == FunctionId::Ttl);
     let kind = if is_ttl { CqlType::Int } else { CqlType::Bigint };
     let list = CqlType::List(Box::new(kind.clone()));
     let (kind, of) = match (cells, function) {
+        (Some(Cells::One(inner)), FunctionId::Expiry) => {
+            (CqlType::Timestamp, ValueSource::Expiry(id, Some(inner)))
+        }
+        (_, FunctionId::Expiry) => (CqlType::Timestamp, ValueSource::Expiry(id, None)),
         (None, FunctionId::Ttl) => (kind, ValueSource::Ttl(id)),
         (None, _) => (kind, ValueSource::WriteTime(id)),
         (Some(Cells::One(inner)), FunctionId::Ttl) => (kind, ValueSource::ElementTtl(id, inner)),

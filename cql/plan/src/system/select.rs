@@ -91,6 +91,7 @@ impl SystemSelect {
             let attribute = match attribute {
                 Attribute::Consistency(..) => continue,
                 Attribute::Ttl(_) => "TTL",
+                Attribute::Expiry(_) => "EXPIRY",
                 Attribute::Timestamp(_) => "TIMESTAMP",
                 Attribute::Context(_) => "CONTEXT",
                 Attribute::IdempotencyKey(_) => "IDEMPOTENCY KEY",

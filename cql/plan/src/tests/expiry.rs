@@ -1,4 +1,4 @@
-//! Tests the expiry of writes under a statement's TTL and a table's default TTL.
+//! Tests the expiry of writes under a statement's TTL or expiry, and a table's default TTL.
 
 use repair::cells::{Row, WriteStamp};
 use repair::version::{Change, ColumnChange, Expiry};
@@ -38,6 +38,19 @@ fn a_statement_ttl_overrides_the_table_default() {
     assert_eq!(inserted(&bound, &[Sent::Null]), [Expiry::Never; 2]);
     assert_eq!(inserted(&bound, &[Sent::Unset]), [AFTER_A_MINUTE; 2]);
     assert_eq!(inserted(&bound, &[Sent::Bytes(&[0; 4])]), [Expiry::Never; 2]);
+}
+
+#[test]
+fn a_bound_expiry_overrides_the_table_default_unless_it_is_unset() {
+    let text = "INSERT INTO fleeting (k, v) VALUES (1, 'x') USING EXPIRY ?";
+    assert_eq!(inserted(text, &[Sent::Null]), [Expiry::Never; 2]);
+    assert_eq!(inserted(text, &[Sent::Unset]), [AFTER_A_MINUTE; 2]);
+    let twenty_years_ms = 630_720_000_000;
+    for offset_ms in [-twenty_years_ms, -1, 1, twenty_years_ms] {
+        let instant_ms = NOW_US / 1_000 + offset_ms;
+        let sent = [Sent::Bytes(&instant_ms.to_be_bytes())];
+        assert_eq!(inserted(text, &sent), [Expiry::At(instant_ms * 1_000); 2]);
+    }
 }
 
 #[test]

@@ -231,7 +231,8 @@ fn using(rest: &[Token<'_>], attributes: &[&'static str], then: &[&'static str])
 }
 
 /// The USING attributes of an UPDATE. Other statements take the first ones.
-const ATTRIBUTES: [&str; 5] = ["CONTEXT", "CONSISTENCY", "TTL", "TIMESTAMP", "IDEMPOTENCY"];
+const ATTRIBUTES: [&str; 6] =
+    ["CONTEXT", "CONSISTENCY", "TTL", "EXPIRY", "TIMESTAMP", "IDEMPOTENCY"];
 
 fn select(line: &[Token<'_>]) -> Vec<Wanted> {
     let (keyword, rest) = clause(
@@ -293,7 +294,7 @@ fn insert(line: &[Token<'_>]) -> Vec<Wanted> {
         "IF" if rest.is_empty() => words(&["NOT EXISTS"]),
         "IF" if rest.len() == 1 => words(&["EXISTS"]),
         "IF" => words(&["USING"]),
-        "USING" => using(rest, &ATTRIBUTES[..4], &["RETURNING"]),
+        "USING" => using(rest, &ATTRIBUTES[..5], &["RETURNING"]),
         _ => returning(rest),
     }
 }

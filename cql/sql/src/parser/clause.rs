@@ -169,6 +169,9 @@ impl Parser {
         if self.takes_word("TTL") {
             return self.integer_or_marker().map(Attribute::Ttl);
         }
+        if self.takes_word("EXPIRY") {
+            return self.term().map(Attribute::Expiry);
+        }
         if self.takes_word("TIMESTAMP") {
             return self.integer_or_marker().map(Attribute::Timestamp);
         }
@@ -186,7 +189,7 @@ impl Parser {
         if self.takes_word("CONSISTENCY") {
             return self.consistency();
         }
-        self.refuse("TTL, TIMESTAMP, CONTEXT or CONSISTENCY")
+        self.refuse("TTL, EXPIRY, TIMESTAMP, CONTEXT or CONSISTENCY")
     }
 
     fn blob_or_marker(&mut self) -> Result<Term, SyntaxError> {

@@ -6,7 +6,10 @@
 use sqlparser::tokenizer::Token;
 
 use super::Parser;
-use crate::{Attribute, Batch, BatchKind, BatchStatement, Insert, Statement, SyntaxError, Using};
+use crate::{
+    Attribute, Batch, BatchKind, BatchStatement, Insert, Statement, SyntaxError, Term, TermKind,
+    Using,
+};
 
 /// The maximum size of the names and attributes that are copied, for all rows together.
 const COPIED_BYTES_MAX: usize = 8 << 20;
@@ -41,11 +44,14 @@ impl Parser {
             return self.refuse("only one row in an INSERT with IF NOT EXISTS or RETURNING");
         }
         let of_batch = extract(&mut using, |it| matches!(it, Attribute::Consistency(..)));
-        let shared =
-            extract(&mut using, |it| matches!(it, Attribute::Ttl(_) | Attribute::Timestamp(_)));
+        let shared = extract(&mut using, |attribute| {
+            matches!(attribute, Attribute::Ttl(_) | Attribute::Expiry(_) | Attribute::Timestamp(_))
+        });
         rows.push((values, using));
         let names: usize = columns.iter().map(|column| column.text.len()).sum();
-        let rows_max = COPIED_BYTES_MAX / (names + format!("{table}{shared}").len());
+        let row_bytes =
+            names + format!("{table}{shared}").len() + shared.expiry().map_or(0, nested_bytes);
+        let rows_max = COPIED_BYTES_MAX / row_bytes;
         if rows.len() > rows_max {
             return self.refuse(format!("at most {rows_max} rows with these columns"));
         }
@@ -75,6 +81,14 @@ fn extract(using: &mut Using, is_wanted: fn(&Attribute) -> bool) -> Using {
     Using { attributes: using.attributes.extract_if(.., |it| is_wanted(it)).collect() }
 }
 
+/// Returns an upper bound on the size of the terms inside an expression.
+fn nested_bytes(term: &Term) -> usize {
+    match term.kind {
+        TermKind::Literal(_) | TermKind::Marker(_) => 0,
+        _ => term.to_string().len() * size_of::<Term>(),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use crate::parse;
@@ -94,5 +108,15 @@ mod tests {
         let name = "a".repeat(50_000);
         let text = format!("INSERT INTO t ({name}) VALUES (1){}", ", (1)".repeat(1_000));
         assert_eq!(parse(&text).unwrap_err().expected, "at most 167 rows with these columns");
+    }
+
+    #[test]
+    fn a_long_expiry_is_not_copied_for_many_rows() {
+        let rows = ", (1)".repeat(1_000);
+        let insert =
+            |expiry: &str| format!("INSERT INTO t (a) VALUES (1){rows} USING EXPIRY {expiry}");
+        assert!(parse(&insert("'2030-01-01 00:00:00.000+0000'")).is_ok());
+        let long = format!("f(1{})", ", 1".repeat(1_000));
+        assert!(parse(&insert(&long)).unwrap_err().expected.starts_with("at most"));
     }
 }

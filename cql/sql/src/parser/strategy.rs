@@ -327,6 +327,7 @@ fn using() -> impl Strategy<Value = Using> {
     let all = (integer_or_marker(), integer_or_marker(), sealed(), sealed(), select(levels));
     all.prop_flat_map(|(ttl, timestamp, context, key, level)| {
         let all = vec![
+            Attribute::Expiry(ttl.clone()),
             Attribute::Ttl(ttl),
             Attribute::Timestamp(timestamp),
             Attribute::ChangesAfter(context.clone()),

@@ -303,7 +303,7 @@ const REFUSED: &[(&str, &str)] = &[
     ),
     (
         "SELECT a FROM t USING TIMEOUT 5",
-        "line 1:23: expected TTL, TIMESTAMP, CONTEXT or CONSISTENCY, found `TIMEOUT`",
+        "line 1:23: expected TTL, EXPIRY, TIMESTAMP, CONTEXT or CONSISTENCY, found `TIMEOUT`",
     ),
     (
         "SELECT a FROM t USING CONTEXT ? AND CONTEXT ?",

@@ -68,6 +68,7 @@ fn using(using: &mut Using) {
     for attribute in &mut using.attributes {
         match attribute {
             Attribute::Ttl(it)
+            | Attribute::Expiry(it)
             | Attribute::Timestamp(it)
             | Attribute::Context(it)
             | Attribute::ChangesAfter(it)
