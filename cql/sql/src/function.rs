@@ -316,14 +316,19 @@ pub const FUNCTIONS: &[Function] = &[
             Form {
                 takes: &[Of(CqlType::Timestamp), Of(CqlType::Duration), Same],
                 optional: 1,
-                gives: ReturnType::Same,
+                gives: ReturnType::Is(CqlType::Timestamp),
+            },
+            Form {
+                takes: &[Of(CqlType::Timeuuid), Of(CqlType::Duration), Of(CqlType::Timestamp)],
+                optional: 1,
+                gives: ReturnType::Is(CqlType::Timestamp),
             },
             Form {
                 takes: &[Of(CqlType::Date), Of(CqlType::Duration), Same],
                 optional: 1,
-                gives: ReturnType::Same,
+                gives: ReturnType::Is(CqlType::Date),
             },
-            form!(&[Of(CqlType::Time), Of(CqlType::Duration)], ReturnType::Same),
+            form!(&[Of(CqlType::Time), Of(CqlType::Duration)], ReturnType::Is(CqlType::Time)),
         ],
         "a time rounded down to a multiple of a duration, counted from 1970 or the third argument",
     ),
@@ -637,7 +642,8 @@ mod tests {
             ("mask_replace", "(value, value)"),
             (
                 "floor",
-                "(timestamp, duration [, timestamp]) or (date, duration [, date]) or (time, duration)",
+                "(timestamp, duration [, timestamp]) or (timeuuid, duration [, timestamp]) or \
+                 (date, duration [, date]) or (time, duration)",
             ),
         ] {
             assert_eq!(Function::find(name).unwrap().takes(), takes);

@@ -172,6 +172,10 @@ const HINTS: &[(&str, &str)] = &[
         "use a duration, such as 1d or 2h30m, without quotes: current_timestamp() - 1d",
     ),
     ("<function> GEN_RANDOM_UUID | <function> UUID_GENERATE_V4 | <function> NEWID", "write uuid()"),
+    (
+        "<function> DATE_TRUNC | <function> DATE_BIN | <function> TIME_BUCKET",
+        "write floor(c, 1h); a clustering column c can be grouped with GROUP BY floor(c, 1h)",
+    ),
     ("<function> VERSION", "in the shell, write SHOW VERSION"),
     (
         "<function> | CASE ^ | ^ CASE | ^ OVER | WHERE … ^ ( … <end> an operator",

@@ -25,8 +25,16 @@ SELECT floor(at, 1h), floor(at, 1d), floor(at, 15m), floor(at, 1mo) FROM t WHERE
 --> 1582981200000 | 1582934400000 | 1582981200000 | 1580515200000
 SELECT floor(at, 2h, '2020-01-01 01:00Z'), floor(day, 1y), floor(day, 2d), floor(ti, 1h) FROM t WHERE k = 1;
 --> 1582981200000 | 2020-01-01 | 2020-02-28 | 13:00:00.000000000
-SELECT floor(at, 1h) FROM t WHERE k = 3;
---> null
+SELECT floor(u, 1h), floor(u, 1mo), floor(u, 2h, '2015-01-01 01:00Z'), floor(u, 1h, null) FROM t WHERE k = 1;
+--> 1436832000000 | 1435708800000 | 1436828400000 | null
+SELECT floor(50554d6e-29bb-11e5-b345-feff819cdc9f, 1s) FROM t WHERE k = 1;
+--> 1436832018000
+SELECT floor(u, 1h, u) FROM t WHERE k = 1;
+--! 2200 (timeuuid, duration [, timestamp])
+SELECT date_trunc('hour', at) FROM t;
+--! 2200 GROUP BY floor(c, 1h)
+SELECT floor(at, 1h), floor(u, 1h) FROM t WHERE k = 3;
+--> null | null
 SELECT floor(day, 1h) FROM t WHERE k = 1;
 --! 2200 floor() takes whole days for a date, not 1h
 SELECT floor(at, -1h) FROM t WHERE k = 1;

@@ -69,7 +69,7 @@ pub(super) fn has_part_of_ms(duration: Duration) -> bool {
 }
 
 /// `floor(time, duration[, start])`: rounds a time down to a multiple of the duration after
-/// `start`.
+/// `start`. For a timeuuid, `start` and the result are timestamps.
 pub(super) fn floor(
     kind: &CqlType,
     arguments: &[Option<Vec<u8>>],
@@ -77,6 +77,7 @@ pub(super) fn floor(
     let [Some(value), Some(span), rest @ ..] = arguments else { return Ok(None) };
     let start = match rest {
         [] => 0,
+        [Some(start), ..] if *kind == CqlType::Timeuuid => number(start),
         [Some(start), ..] => instant_ms(kind, start),
         [None, ..] => return Ok(None),
     };
