@@ -96,7 +96,9 @@ fn status_names_the_alter_that_gives_a_keyspace_the_default_replication() -> Res
     let cluster = Cluster::builder("sql-advice").start()?;
     cluster.define(&[
         "CREATE DATABASE three",
-        "CREATE DATABASE one WITH replication = {'class': 'NetworkTopologyStrategy'}",
+        "CREATE DATABASE class WITH replication = {'class': 'NetworkTopologyStrategy'}",
+        "CREATE DATABASE one WITH replication = \
+         {'class': 'NetworkTopologyStrategy', 'replication_factor': 1}",
     ])?;
     let status = || commands::succeed_on(cluster.addresses()[0], &["status"]).map(|it| it.stdout);
     let before = wait::until_ok("all nodes to be up", READY_LIMIT, status)?;
@@ -106,9 +108,9 @@ fn status_names_the_alter_that_gives_a_keyspace_the_default_replication() -> Res
     ensure!(!after.contains("only one replica"), "{after}");
     let factors = cluster.nodes()[0].client()?.query(
         "SELECT replication['datacenter1'] FROM system_schema.keyspaces \
-         WHERE keyspace_name IN ('one', 'three')",
+         WHERE keyspace_name IN ('class', 'one', 'three')",
     )?;
-    Answer { rows: Some(vec!["3".to_owned(); 2]), refusal: None }.check(&factors)?;
+    Answer { rows: Some(vec!["3".to_owned(); 3]), refusal: None }.check(&factors)?;
     cluster.finish()
 }
 

@@ -1,10 +1,13 @@
-//! The replication of a keyspace that specifies none, and advice once a cluster has outgrown it.
+//! The replication of a keyspace that specifies no factor, and advice once a cluster has outgrown
+//! it.
 
 use std::collections::BTreeMap;
 
 use ring::Strategy;
 use schema::ClusterMetadata;
 use sql::{Literal, Name};
+
+use super::replication::Class;
 
 /// The replication factor of a data center with enough nodes.
 const FACTOR: u8 = 3;
@@ -28,12 +31,20 @@ pub fn replication_advice(metadata: &ClusterMetadata) -> Vec<String> {
     advice
 }
 
-/// Returns the default strategy and the warning that names it, or `None` while all nodes that store
-/// data are leaving.
-pub(super) fn choose(keyspace: &Name, metadata: &ClusterMetadata) -> Option<(Strategy, String)> {
-    let strategy = Strategy::NetworkTopology(factors(metadata));
+/// Returns the default strategy of a class and the warning that names it, or `None` while all nodes
+/// that store data are leaving.
+pub(super) fn choose(
+    keyspace: &Name,
+    class: Class,
+    metadata: &ClusterMetadata,
+) -> Option<(Strategy, String)> {
+    let possible = factors(metadata);
+    let (strategy, each) = match class {
+        Class::Simple => (Strategy::Simple { replication_factor: simple_factor(&possible) }, ""),
+        Class::NetworkTopology => (Strategy::NetworkTopology(possible), " per data center"),
+    };
     let warning = format!(
-        "keyspace {keyspace} gets one replica per node, up to {FACTOR} per data center: {}",
+        "keyspace {keyspace} gets one replica per node, up to {FACTOR}{each}: {}",
         option(&strategy)
     );
     (strategy.replication_factor() > 0).then_some((strategy, warning))
@@ -52,12 +63,17 @@ fn factors(metadata: &ClusterMetadata) -> BTreeMap<String, u8> {
     factors
 }
 
+/// Counts the nodes of all data centers, up to [`FACTOR`].
+fn simple_factor(possible: &BTreeMap<String, u8>) -> u8 {
+    possible.values().fold(0, |sum, nodes| FACTOR.min(sum + nodes))
+}
+
 /// Raises factors of 1 to the `possible` ones. The class and the data centers stay the same.
 fn raised(current: &Strategy, possible: &BTreeMap<String, u8>) -> Option<Strategy> {
     let mut raised = current.clone();
     match &mut raised {
         Strategy::Simple { replication_factor } if *replication_factor == 1 => {
-            *replication_factor = possible.values().fold(0, |sum, nodes| FACTOR.min(sum + nodes));
+            *replication_factor = simple_factor(possible);
         }
         Strategy::NetworkTopology(factors) if factors.values().all(|factor| *factor <= 1) => {
             for (datacenter, factor) in factors {
@@ -99,10 +115,26 @@ mod tests {
     }
 
     #[test]
+    fn a_class_without_a_factor_gets_the_default_factors() {
+        let network = [("dc1".to_owned(), 2), ("dc2".to_owned(), 1)];
+        for (class, wanted) in [
+            ("SimpleStrategy", Strategy::Simple { replication_factor: 3 }),
+            ("NetworkTopologyStrategy", Strategy::NetworkTopology(network.into())),
+        ] {
+            let mut fixture = Fixture::new();
+            let text = format!("CREATE KEYSPACE x WITH replication = {{'class': '{class}'}}");
+            let Ok(Plan::Schema(plan)) = fixture.plan(&text) else { panic!("{text}") };
+            assert!(plan.warnings[0].ends_with(&option(&wanted)), "{:?}", plan.warnings);
+            fixture.define(&text);
+            assert_eq!(fixture.snapshot.value.schema.keyspaces["x"].strategy, wanted);
+        }
+    }
+
+    #[test]
     fn advice_is_given_only_where_more_replicas_fit() {
         let mut fixture = Fixture::new();
         for (name, replication) in [
-            ("\"A\"", "'SimpleStrategy'"),
+            ("\"A\"", "'SimpleStrategy', 'replication_factor': 1"),
             ("b", "'NetworkTopologyStrategy', 'dc1': 1"),
             ("c", "'NetworkTopologyStrategy', 'dc2': 1"),
         ] {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use schema::{Conflict, Keyspace, MetadataChange, Snapshot};
 use sql::{AlterKeyspace, CreateKeyspace, DropKeyspace, Properties};
 
-use super::replication::Replication;
+use super::replication::{Class, Replication};
 use super::{
     created, default_replication, dropped, new_keyspace_name, own_keyspace, property, updated,
 };
@@ -35,13 +35,15 @@ pub(super) fn create(
     let options = Options::read(&create.properties, session.snapshot)?;
     let metadata = &session.snapshot.value;
     let mut warnings = options.warnings;
-    let strategy = if let Some(replication) = options.replication {
-        replication.of_new_keyspace(metadata)
-    } else {
-        let (strategy, warning) = default_replication::choose(&create.keyspace, metadata)
-            .ok_or(DefinitionError::ReplicationMissing)?;
-        warnings.push(warning);
-        strategy
+    let strategy = match options.replication.unwrap_or(Replication::Class(Class::NetworkTopology)) {
+        Replication::Complete(strategy) => strategy,
+        Replication::Class(class) => {
+            let (strategy, warning) =
+                default_replication::choose(&create.keyspace, class, metadata)
+                    .ok_or(DefinitionError::ReplicationMissing)?;
+            warnings.push(warning);
+            strategy
+        }
     };
     let keyspace = Keyspace {
         name,

@@ -12,8 +12,6 @@ const STRATEGY_PACKAGE: &str = "org.apache.cassandra.locator.";
 const SIMPLE: &str = "SimpleStrategy";
 const NETWORK_TOPOLOGY: &str = "NetworkTopologyStrategy";
 const FACTOR: &str = "replication_factor";
-/// The replication factor of a new keyspace that specifies none, as in Cassandra.
-const DEFAULT_FACTOR: u8 = 1;
 
 /// The replication that a statement specifies.
 #[derive(Debug)]
@@ -70,14 +68,6 @@ impl Replication {
             return Err(DefinitionError::NoReplicas);
         }
         Ok(Self::Complete(strategy))
-    }
-
-    /// Returns the strategy of a new keyspace.
-    pub(super) fn of_new_keyspace(self, metadata: &ClusterMetadata) -> Strategy {
-        match self {
-            Self::Complete(strategy) => strategy,
-            Self::Class(class) => class.with_factor(DEFAULT_FACTOR, metadata),
-        }
     }
 }
 
