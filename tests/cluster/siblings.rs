@@ -2,6 +2,7 @@
 //!
 //! Three nodes, replication factor 3, QUORUM unless a test says otherwise.
 
+mod aggregates;
 mod contexts;
 mod crowd;
 mod deletes;

@@ -175,7 +175,7 @@ SELECT floor(at, 1h), avg(value) FROM readings WHERE sensor = 1 GROUP BY floor(a
 SELECT count(*) FROM readings GROUP BY sensor, floor(at, -1h);
 --! 2200 floor() takes no negative durations
 
--- Each version of a row is filtered and counted separately.
+-- Each version of a row is filtered separately, but the row is counted once.
 INSERT INTO versions (k, c, d, v, w) VALUES (1, 1, 1, 'z', 10);
 SELECT v FROM versions WHERE k = 1 AND w = 10 ALLOW FILTERING;
 --> z
@@ -183,5 +183,5 @@ SELECT v FROM versions WHERE k = 1 AND w = 10 ALLOW FILTERING;
 SELECT v FROM versions WHERE v = 'a' ALLOW FILTERING;
 --> a
 SELECT c, count(*) FROM versions WHERE k = 1 GROUP BY c;
---> 1 | 2
+--> 1 | 1
 --> 2 | 2

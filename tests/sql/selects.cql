@@ -144,7 +144,7 @@ SELECT DISTINCT p FROM twins;
 --> 1
 --> 2
 SELECT count(*) FROM twins;
---> 3
+--> 2
 SELECT v FROM twins PER PARTITION LIMIT 1;
 --> new
 --> one

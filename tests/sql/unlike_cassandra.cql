@@ -161,7 +161,7 @@ SELECT c, v FROM notes WHERE v = 'new' ALLOW FILTERING;
 --> 1 | new
 --> 2 | new
 SELECT k, count(*) FROM notes GROUP BY k;
---> 1 | 3
+--> 1 | 2
 
 -- Secondary indexes
 CREATE TABLE spans (k int, c int, n int, tags text, PRIMARY KEY (k, c));

@@ -8,11 +8,13 @@
 //!
 //! LIMIT counts result rows, so it may cut between the versions of one row. `LIMIT 1` on a row with
 //! three versions returns the newest, but its `sibling_count()` is still 3. Aggregates yield one
-//! result row in total, or one per group (see `group`). A filter is applied to each version
-//! separately. `causal` decides which versions `context()` covers.
+//! result row in total (see `aggregate`), or one per group (see `group`). A filter is applied to
+//! each version separately. `causal` decides which versions `context()` covers.
 
+mod aggregate;
 mod causal;
 mod change;
+mod column_index;
 mod conditional;
 mod evaluate;
 mod group;
@@ -31,6 +33,7 @@ use schema::{RowCopy, RowKey, Secret};
 use types::key::decode_component;
 use types::{CqlType, with_all_fields};
 
+pub(super) use self::aggregate::AggregateRow;
 pub(super) use self::change::ChangeFormat;
 pub(super) use self::conditional::FormatInputs;
 pub(crate) use self::evaluate::assembled;
@@ -46,7 +49,6 @@ use super::error::{DamagedKey, PlanError, Resource};
 use super::filter::Filter;
 use super::functions::Calls;
 use super::project::{Item, Projection, ValueSource};
-use super::total::{Aggregate, AggregateState};
 use super::writers::Writers;
 
 /// The size of the nulls for all fields of the largest user-defined type.
@@ -60,8 +62,6 @@ pub struct ResultFormat {
     secret: Secret,
     /// The creation time recorded in sealed contexts.
     wall_us: i64,
-    /// How many versions of each row the statement asks for, if it asks for just the newest.
-    newest: Option<usize>,
     /// The maximum number of result rows.
     limit: usize,
     /// Whether a row without live versions is also returned.
@@ -76,27 +76,12 @@ pub struct ResultFormat {
     static_at_least: Option<VersionVector>,
     /// Whether the filter reads static columns.
     tests_static: bool,
+    /// The siblings of the current row that a materialized view has under other keys.
+    other_view_rows: Vec<(RowKey, RowCopy)>,
     /// The maximum size of the result rows of one stored row, or of one aggregate row.
     row_bytes_max: usize,
     /// The size of the statement's bound values and keys.
     bound_bytes: usize,
-}
-
-/// The running state of an aggregate result row.
-#[derive(Debug, Clone)]
-pub(super) struct AggregateRow {
-    items: Vec<RunningItem>,
-    /// Whether a row was added.
-    has_row: bool,
-}
-
-#[derive(Debug, Clone)]
-enum RunningItem {
-    Aggregate(AggregateState),
-    /// A non-aggregate selection, which takes its value from the first row.
-    First(Option<Vec<u8>>),
-    /// The operands of an expression over aggregates.
-    Made(Vec<RunningItem>),
 }
 
 impl ResultFormat {
@@ -135,7 +120,6 @@ impl ResultFormat {
             execution,
             secret: inputs.secret,
             wall_us: inputs.wall_us,
-            newest: None,
             limit: usize::MAX,
             is_always: false,
             filter: None,
@@ -143,6 +127,7 @@ impl ResultFormat {
             static_row: None,
             static_at_least: None,
             tests_static: false,
+            other_view_rows: Vec::new(),
             row_bytes_max: inputs.statement_bytes_max,
             bound_bytes: 0,
         }
@@ -255,28 +240,6 @@ impl ResultFormat {
         View::count(row, &self.execution.projection.dropped, self.execution.now_us)
     }
 
-    /// Returns the initial aggregate state.
-    pub(super) fn totals(&self) -> AggregateRow {
-        let items = self.execution.projection.items.iter().map(RunningItem::new).collect();
-        AggregateRow { items, has_row: false }
-    }
-
-    /// Adds at most `most` result rows of a stored row to the aggregates.
-    pub(super) fn add(
-        &self,
-        totals: &mut AggregateRow,
-        key: &Bytes,
-        row: &RowCopy,
-        most: usize,
-    ) -> Result<(), PlanError> {
-        if self.execution.projection.is_count() {
-            totals.add_count(self.count(key, row)?.min(most));
-            return Ok(());
-        }
-        let cells = self.returned_cells(&row_key(key)?, row, most)?;
-        self.lines(&cells, row).take(most).try_for_each(|line| self.add_line(totals, &line?))
-    }
-
     /// Returns the result rows of a stored row: its live versions that pass the filter, newest
     /// first.
     fn lines<'a>(
@@ -292,31 +255,6 @@ impl ResultFormat {
                 Err(error) => Some(Err(error)),
             }
         })
-    }
-
-    fn add_line(&self, totals: &mut AggregateRow, line: &ResultRow<'_>) -> Result<(), PlanError> {
-        let is_first = !std::mem::replace(&mut totals.has_row, true);
-        let mut items = self.execution.projection.items.iter().zip(&mut totals.items);
-        let size = self.row_budget();
-        items.try_for_each(|(item, running)| running.add(item, line, is_first, &size))
-    }
-
-    /// Appends the aggregate result row.
-    ///
-    /// # Errors
-    /// Returns [`PlanError::Overflow`] if an aggregate does not fit its type.
-    pub(super) fn write_totals(
-        &self,
-        out: &mut impl wire::CellWriter,
-        totals: &AggregateRow,
-    ) -> Result<(), PlanError> {
-        let size = self.row_budget();
-        let Projection { items, user_types, .. } = &*self.execution.projection;
-        for ((item, running), kind) in items.iter().zip(&totals.items).zip(user_types) {
-            let value = running.finish(item, &self.execution)?;
-            write_cell(out, value.as_deref(), kind.as_ref(), &size)?;
-        }
-        Ok(())
     }
 
     /// Appends at most `limit` versions of a row, newest first.
@@ -420,81 +358,6 @@ impl ResultFormat {
         }
         let (token, is_static) = (key.token().value(), key.is_static());
         Ok(RowCells { partition, clustering, token, is_static, ..RowCells::default() })
-    }
-}
-
-impl AggregateRow {
-    /// Adds result rows to aggregates that are all `count(*)`.
-    pub(super) fn add_count(&mut self, count: usize) {
-        self.has_row |= count > 0;
-        self.counts().for_each(|running| running.add_rows(count));
-    }
-
-    fn counts(&mut self) -> impl Iterator<Item = &mut AggregateState> {
-        self.items.iter_mut().filter_map(|item| match item {
-            RunningItem::Aggregate(running) => Some(running),
-            RunningItem::First(_) | RunningItem::Made(..) => None,
-        })
-    }
-}
-
-impl RunningItem {
-    fn new(item: &Item) -> Self {
-        match item {
-            Item::Each(_) => Self::First(None),
-            Item::Aggregate(total, shown) => {
-                let kind = shown.as_ref().map_or(CqlType::Bigint, |it| it.kind.clone());
-                Self::Aggregate(total.begin(kind))
-            }
-            Item::Made(_, parts) => Self::Made(parts.iter().map(Self::new).collect()),
-        }
-    }
-
-    /// Adds a result row, and counts the resulting state against `size`.
-    fn add(
-        &mut self,
-        item: &Item,
-        line: &ResultRow<'_>,
-        is_first: bool,
-        size: &Budget,
-    ) -> Result<(), PlanError> {
-        match (item, self) {
-            (Item::Each(shown), Self::First(value)) => {
-                if is_first {
-                    *value = line.value(shown)?;
-                }
-                size.spend(value.as_ref().map_or(0, Vec::len))?;
-            }
-            (Item::Aggregate(Aggregate::Count, Some(shown)), Self::Aggregate(running)) => {
-                running.add(line.cell(&shown.of)?.as_deref())?;
-            }
-            (Item::Aggregate(_, Some(shown)), Self::Aggregate(running)) => {
-                running.add(line.counted(&shown.of)?.as_deref())?;
-                size.spend(running.bytes())?;
-            }
-            (Item::Aggregate(_, None), Self::Aggregate(running)) => running.add_rows(1),
-            (Item::Made(_, parts), Self::Made(running)) => {
-                let mut parts = parts.iter().zip(running);
-                parts.try_for_each(|(part, running)| running.add(part, line, is_first, size))?;
-            }
-            _ => {}
-        }
-        Ok(())
-    }
-
-    fn finish(&self, item: &Item, execution: &Execution) -> Result<Option<Vec<u8>>, PlanError> {
-        match (self, item) {
-            (Self::Aggregate(running), _) => running.clone().finish(),
-            (Self::First(value), _) => Ok(value.clone()),
-            (Self::Made(running), Item::Made(shown, parts)) => {
-                let parts = running.iter().zip(parts).map(|(it, part)| it.finish(part, execution));
-                let cells =
-                    RowCells { parts: parts.collect::<Result<_, _>>()?, ..RowCells::default() };
-                let (version, statics) = (View::Nothing, View::Nothing);
-                ResultRow { execution, cells: &cells, version, statics }.value(shown)
-            }
-            (Self::Made(_), _) => unreachable!("the state was created from this item"),
-        }
     }
 }
 

@@ -96,6 +96,13 @@ pub enum PlanError {
     NoField { name: String, kind: CqlType, field: String },
     #[error("{function}() is out of the range of {kind}")]
     Overflow { function: &'static str, kind: CqlType },
+    /// The versions of a row that pass the filter give an aggregate different values.
+    #[error(
+        "{function}() is ambiguous, because the siblings of the {what} of {table} WHERE \
+         {relations} differ in its argument: read them with context(), and write one value with \
+         USING CONTEXT; system_views.conflicts lists the rows with siblings"
+    )]
+    SiblingsDiffer { function: &'static str, what: &'static str, table: String, relations: String },
     #[error("Cannot infer the type of {term}: write (type) before it")]
     Untyped { term: String },
     #[error("{term} is {}, not {}", gives.with_article(), wanted.with_article())]

@@ -34,6 +34,7 @@ mod place;
 mod pushdown;
 mod skip;
 mod static_row;
+mod view_siblings;
 
 use std::collections::VecDeque;
 use std::ops::RangeInclusive;
@@ -53,6 +54,7 @@ use self::partition_limit::PartitionLimit;
 use self::place::{PagePosition, PagingSeal, PagingState};
 pub(super) use self::static_row::StaticRead;
 use self::static_row::StaticRows;
+use self::view_siblings::ViewSiblings;
 use super::answer::{AggregateRow, Group, ResultFormat};
 use super::context::BindContext;
 use super::error::{DamagedKey, PlanError};
@@ -117,6 +119,7 @@ pub struct PageOp {
     cells: Output,
     totals: Option<AggregateRow>,
     groups: Option<Groups>,
+    view_siblings: Option<ViewSiblings>,
     ranking: Option<Ranking>,
     /// The position at which the page started.
     start: Option<PagePosition>,
@@ -208,6 +211,8 @@ impl PageOp {
         let paging = PagingSeal::new(statement, &row_ranges, per_partition.is_some(), request)
             .with_groups(groups.is_some());
         let guard = PageGuard::new(table, row_ranges.len(), request)?;
+        let takes_all_rows = table.view_of.is_some() && answer.has_aggregates() && !is_distinct;
+        let view_siblings = takes_all_rows.then(|| ViewSiblings::new(table, &row_ranges)).flatten();
         let mut op = Self {
             left: limit.filter(|_| totals.is_none() && ranking.is_none()),
             totals,
@@ -224,6 +229,7 @@ impl PageOp {
                 .map(|limit| PartitionLimit::new(limit, page_rows, groups.is_some())),
             statics: StaticRows::new(statics),
             groups,
+            view_siblings,
             ranking,
             start: None,
             paging,
@@ -472,7 +478,7 @@ impl PageOp {
         counts: &mut RoundCounts,
     ) -> Result<(), PlanError> {
         self.answer.fold(&mut row);
-        let outcome = self.take(key, &row)?;
+        let outcome = self.take_with_siblings(key, &row)?;
         self.count(outcome, counts);
         Ok(())
     }
@@ -535,8 +541,8 @@ impl PageOp {
         Ok(RowOutcome::Shown)
     }
 
-    /// Adds a stored row to the aggregates. With DISTINCT, they see the result rows that the
-    /// statement would return without them.
+    /// Adds a stored row to the aggregates. With DISTINCT, they take one row of each CQL
+    /// partition.
     fn add_to_totals(&mut self, key: &Bytes, row: &RowCopy) -> Result<(), PlanError> {
         let Some(totals) = &mut self.totals else { return Ok(()) };
         let mut most = usize::MAX;
@@ -548,8 +554,6 @@ impl PageOp {
             }
             limit.taken += self.answer.count(key, row)?.min(most);
         }
-        self.guard.warn(self.answer.context_warning(key, row, most));
-        self.guard.warn(self.answer.aggregate_warning(key, row, most));
         self.answer.add(totals, key, row, most)
     }
 
@@ -573,7 +577,6 @@ impl PageOp {
                 self.cells.defer((shown, row), version, &self.answer);
             }
         } else {
-            self.guard.warn(self.answer.context_warning(shown.as_bytes(), row, versions));
             self.answer.write_versions(&mut self.cells, shown, row, versions)?;
         }
         if let Some(limit) = &mut self.of_partition {

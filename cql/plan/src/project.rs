@@ -19,7 +19,7 @@ mod expression;
 mod write_time;
 
 use std::cell::RefCell;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use schema::{Column, ColumnKind, Conflict, Table};
@@ -47,9 +47,11 @@ pub(super) struct Projection {
     /// The ids of the table's dropped columns.
     pub(super) dropped: Vec<u32>,
     /// The ids of the table's static columns.
-    pub(super) statics: Vec<u32>,
+    pub(super) statics: BTreeSet<u32>,
     /// The ids of the table's counters.
-    pub(super) counters: Vec<u32>,
+    pub(super) counters: BTreeSet<u32>,
+    /// The index in the table's columns of each non-frozen collection or UDT, by id.
+    pub(super) collections: BTreeMap<u32, usize>,
     /// The ids of the columns whose `conflicts()` are selected.
     pub(super) conflicts: BTreeSet<u32>,
     /// In an LWW table, the ids of the non-frozen collections that no item uses.
@@ -245,7 +247,12 @@ impl Projection {
             named = vec![resolver.json(named)];
         }
         let counters = table.columns.iter().filter(|column| column.ty.is_counter());
-        let counters: Vec<_> = counters.map(|column| column.id.0).collect();
+        let counters = counters.map(|column| column.id.0).collect();
+        let collections = table.columns.iter().enumerate();
+        let collections = collections
+            .filter(|(_, column)| !column.kind.is_key() && is_collection(&column.ty))
+            .map(|(at, column)| (column.id.0, at))
+            .collect();
         let kinds: Vec<_> = named.iter().map(|one| one.item.result_kind(table)).collect();
         let spec = |(one, ty)| wire::ColumnSpec {
             keyspace: &table.keyspace,
@@ -268,6 +275,7 @@ impl Projection {
             dropped,
             statics,
             counters,
+            collections,
             conflicts,
             unused: Vec::new(),
             shows_context: false,
@@ -284,9 +292,7 @@ impl Projection {
         if self.shows(&|of| *of == ValueSource::RowExpiry) {
             return Vec::new();
         }
-        let regular = self.table.columns.iter().filter(|it| !it.kind.is_key());
-        let ids = regular.filter(|it| is_collection(&it.ty)).map(|it| it.id.0);
-        let unused = RefCell::new(ids.collect::<BTreeSet<_>>());
+        let unused = RefCell::new(self.collections.keys().copied().collect::<BTreeSet<_>>());
         // No selector matches, so all are visited.
         self.shows(&|of| {
             of.column().inspect(|id| _ = unused.borrow_mut().remove(id));

@@ -174,8 +174,7 @@ impl SelectPlan {
                 sort,
                 ranking,
             };
-            let of_row = per_partition.filter(|_| self.table.clustering_key().next().is_none());
-            let page = PageOp::new(asked, answer.taking_newest(of_row).holding(values), request)?;
+            let page = PageOp::new(asked, answer.holding(values), request)?;
             let (table, order) = (Arc::clone(&self.table), self.order);
             let plan =
                 ReadPartitionPlan { table, order, level, serial_key, searches, nearest, page };
@@ -196,8 +195,7 @@ impl SelectPlan {
         // LIMIT counts result rows, so it does not restrict the input of an aggregate.
         let limit = limit.filter(|_| !self.projection.is_total());
         let limit = limit.into_iter().chain(per_partition).min();
-        let answer =
-            answer.limited(limit.unwrap_or(usize::MAX)).taking_newest(limit).holding(values);
+        let answer = answer.limited(limit.unwrap_or(usize::MAX)).holding(values);
         let shows_context = self.projection.shows_context()
             && !self.projection.is_total()
             && self.filter.is_empty();

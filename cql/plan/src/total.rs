@@ -68,7 +68,7 @@ impl Aggregate {
         })
     }
 
-    fn name(self) -> &'static str {
+    pub(super) fn name(self) -> &'static str {
         match self {
             Self::Count => "count",
             Self::Min => "min",

@@ -44,7 +44,7 @@ pub struct Omitted {
     pub rows: usize,
     /// How many of them are deleted or expired.
     pub deleted: usize,
-    /// The number of result rows that they yield.
+    /// How many of them have a live version that passes the filter.
     pub counted: usize,
     /// The size of these rows, and of the parts that were left out of others.
     pub bytes: usize,

@@ -243,8 +243,10 @@ impl Front {
                 }
                 let merged = if let Some(view) = &table.view_of {
                     let now_us = page.now_us();
-                    let found = Box::pin(coordinator.read_view(&read, view, now_us, deadline));
-                    found.await.map(|rows| Some(RangePage::from(rows)))
+                    let keeps_siblings = page.needs_all_siblings();
+                    let found =
+                        coordinator.read_view(&read, view, now_us, keeps_siblings, deadline);
+                    Box::pin(found).await.map(|rows| Some(RangePage::from(rows)))
                 } else if let Some(it) = search.as_ref()
                     && may_search
                 {

@@ -1,7 +1,5 @@
 //! Encodes the replies to statements and to PREPARE.
 
-use std::borrow::Cow;
-
 use bytes::BytesMut;
 use plan::PlanError;
 use wire::{ErrorReply, Prepare, ReplyWriter, RowsHead};
@@ -115,13 +113,7 @@ fn write_done(
     }
     let has_fixed_columns = !matches!(done.outcome, Outcome::Conditional(_));
     let known_columns = if has_fixed_columns { context.known_columns.as_deref() } else { None };
-    let mut warnings = Cow::from(&done.warnings);
-    if let Outcome::Row { answer, key, row } = &done.outcome
-        && let Some(warning) = answer.warning(key, row)
-    {
-        warnings.to_mut().push(warning.to_owned());
-    }
-    let writer = writer(out, context).warned(&warnings).with_known_columns(known_columns);
+    let writer = writer(out, context).warned(&done.warnings).with_known_columns(known_columns);
     let skip_metadata = context.may_skip_columns && has_fixed_columns;
     let head = |columns, paging_state| RowsHead { columns, paging_state, skip_metadata };
     let mut count = 0;

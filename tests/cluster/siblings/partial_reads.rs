@@ -12,12 +12,13 @@ const SCHEMA: &[&str] = &[
     "CREATE INDEX ON one.t (v) USING 'sai'",
 ];
 
-/// Reads of the newer sibling, and whether their context spares the older one.
-const READS: [(&str, bool); 4] = [
-    ("v = 'new'", true),
-    ("k = 1 AND c = 1 AND w = 'new' ALLOW FILTERING", true),
-    ("k = 1 LIMIT 1", true),
-    ("k = 1 AND c = 1 LIMIT 1", false),
+/// Reads of the newer sibling.
+const READS: [&str; 5] = [
+    "v = 'new'",
+    "k = 1 AND c = 1 AND w = 'new' ALLOW FILTERING",
+    "k = 1 LIMIT 1",
+    "k = 1 AND c = 1 LIMIT 1",
+    "k = 1 AND c = 1 PER PARTITION LIMIT 1",
 ];
 
 /// Writes, and the version that each adds.
@@ -35,18 +36,18 @@ const WRITES: [(&str, Option<&str>); 3] = [
 fn a_write_keeps_the_siblings_that_its_read_did_not_return() -> Result<()> {
     let cluster = Cluster::builder("partial-reads").start_app(SCHEMA)?;
     for mut client in cluster.clients::<3>()? {
-        for (read, spares) in READS {
+        for read in READS {
             for (write, added) in WRITES {
                 client.run("DELETE FROM one.t WHERE k = 1")?;
                 client.run("INSERT INTO one.t (k, c, v, w) VALUES (1, 1, 'old', 'old')")?;
                 client.run("INSERT INTO one.t (k, c, v, w) VALUES (1, 1, 'new', 'new')")?;
                 let rows = client.rows(&format!("SELECT context(), v FROM one.t WHERE {read}"))?;
                 assert_eq!(rows.texts("v")?, ["new"], "{read}");
-                assert_eq!(client.warnings().is_empty(), spares, "{read}");
+                assert!(client.warnings().is_empty(), "{read}");
                 client.run(&write.replace('?', &blob_literal(rows.bytes(0, "context()")?)))?;
-                assert_eq!(client.warnings().len(), usize::from(spares), "{read}: {write}");
+                assert_eq!(client.warnings().len(), 1, "{read}: {write}");
                 let left = client.rows("SELECT v FROM one.t WHERE k = 1")?.texts("v")?;
-                let expected: Vec<_> = added.into_iter().chain(spares.then_some("old")).collect();
+                let expected: Vec<_> = added.into_iter().chain(["old"]).collect();
                 assert_eq!(left, expected, "{read}: {write}");
             }
         }
@@ -55,19 +56,19 @@ fn a_write_keeps_the_siblings_that_its_read_did_not_return() -> Result<()> {
 }
 
 #[test]
-fn the_shell_neither_uses_nor_mentions_a_context_that_covers_unread_siblings() -> Result<()> {
+fn the_shell_keeps_the_siblings_that_a_limit_left_out() -> Result<()> {
     let cluster = Cluster::builder("partial-shell").nodes(1).start_app(super::TABLE)?;
     let [mut client] = cluster.clients()?;
-    super::insert(&mut client, 1, "a")?;
-    super::insert(&mut client, 1, "b")?;
-    for (selection, v, is_warned) in [("v", "c", false), ("context(), v", "d", true)] {
+    for (k, selection) in [(1, "v"), (2, "context(), v")] {
+        super::insert(&mut client, k, "unread")?;
+        super::insert(&mut client, k, "read")?;
         let script = format!(
-            "SELECT {selection} FROM app.t WHERE k = 1 LIMIT 1; \
-             INSERT INTO app.t (k, v) VALUES (1, '{v}')"
+            "SELECT {selection} FROM app.t WHERE k = {k} LIMIT 1; \
+             INSERT INTO app.t (k, v) VALUES ({k}, 'new')"
         );
-        let stderr = succeed_on(cluster.addresses()[0], &["shell", "-e", &script])?.stderr;
-        assert_eq!(stderr.contains("context() also covers"), is_warned, "{stderr}");
+        succeed_on(cluster.addresses()[0], &["shell", "-e", &script])?;
+        let values = super::look(&mut client, k)?.values;
+        assert!(values.is_superset(&super::set(["new", "unread"])), "{values:?}");
     }
-    assert_eq!(super::look(&mut client, 1)?.values, super::set(["a", "b", "c", "d"]));
     cluster.finish()
 }

@@ -1,40 +1,10 @@
-//! A client that sends no contexts is warned if siblings change a total, or keep a removed value.
+//! A client that sends no contexts is warned if siblings keep a removed value.
 
 use anyhow::Result;
 use harness::{Client, Cluster};
 
 fn warns(client: &Client, phrase: &str) -> bool {
     client.warnings().iter().any(|warning| warning.contains(phrase))
-}
-
-#[test]
-fn an_aggregate_warns_exactly_if_it_takes_a_row_twice() -> Result<()> {
-    let table = "CREATE TABLE app.t (k int, c int, v int, PRIMARY KEY (k, c))";
-    let cluster = Cluster::builder("totals").start_app(&[table])?;
-    let [mut client, _, _] = cluster.clients()?;
-    for row in ["1, 1, 100", "1, 1, 150", "1, 2, 1", "1, 3, 2", "1, 4, 3", "2, 1, 5"] {
-        client.run(&format!("INSERT INTO app.t (k, c, v) VALUES ({row})"))?;
-    }
-    client.run("DELETE FROM app.t WHERE k = 1 AND c = 4")?;
-    // Only replicas that agree count the rows themselves.
-    cluster.wait_equal()?;
-    for (clause, count, sum, is_warned) in [
-        ("", "5", "258", true),
-        ("WHERE k = 1", "4", "253", true),
-        ("WHERE k = 1 AND c = 1", "2", "250", true),
-        ("WHERE k = 1 GROUP BY k", "4", "253", true),
-        ("WHERE v > 50 ALLOW FILTERING", "2", "250", true),
-        ("WHERE v > 120 ALLOW FILTERING", "1", "150", false),
-        ("WHERE k = 1 AND c > 1", "2", "3", false),
-        ("WHERE k = 2", "1", "5", false),
-    ] {
-        for (aggregate, expected) in [("count(*)", count), ("sum(v)", sum)] {
-            let query = format!("SELECT {aggregate} FROM app.t {clause}");
-            assert_eq!(client.rows(&query)?.shown()?, [expected], "{query}");
-            assert_eq!(warns(&client, "each sibling"), is_warned, "{query}");
-        }
-    }
-    cluster.finish()
 }
 
 #[test]

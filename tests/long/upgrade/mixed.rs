@@ -103,6 +103,26 @@ fn either_release_repairs_differences_in_both_directions() -> Result<()> {
     cluster.finish()
 }
 
+#[test]
+fn a_row_with_siblings_is_counted_once_if_the_previous_release_sends_it() -> Result<()> {
+    let (previous, _directory) = released(PREVIOUS)?;
+    let mut cluster = one_of_each(&previous)?;
+    // With one replica, only the previous release has about half of the rows.
+    cluster.define_app(1, &["CREATE TABLE app.t (k int, c int, v int, PRIMARY KEY (k, c))"])?;
+    let mut client = cluster.node(1).client()?;
+    for k in 0..20 {
+        for v in 1..=2 {
+            client.run(&format!("INSERT INTO app.t (k, c, v) VALUES ({k}, 0, {v})"))?;
+        }
+    }
+    let keys: Vec<_> = (0..20).map(|k: i32| k.to_string()).collect();
+    for clause in ["", "WHERE v > 0", &format!("WHERE k IN ({}) AND c >= 0", keys.join(", "))] {
+        let count = client.rows(&format!("SELECT count(*) FROM app.t {clause} ALLOW FILTERING"))?;
+        assert_eq!(count.shown()?, ["20"], "{clause}");
+    }
+    cluster.finish()
+}
+
 /// Starts a node of each release, without hints and periodic anti-entropy.
 fn one_of_each(previous: &Path) -> Result<Cluster> {
     let builder = cluster_of(previous).nodes(2).set("cluster.nodes_min=2");

@@ -55,4 +55,4 @@ SELECT p, c FROM lines LIMIT 3;
 --> 2 | 1
 --> 2 | 2
 SELECT count(*) FROM lines;
---> 6
+--> 3

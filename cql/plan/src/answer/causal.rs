@@ -1,12 +1,10 @@
 //! Computes `context()`: a row's version vector, and the live siblings that are not returned.
 //!
 //! Invariant: a write with the context replaces exactly the versions that were returned or
-//! aggregated, or else the read has a warning. That is so if the statement asks for just the newest
-//! versions of a row. Its context covers the older ones, which would otherwise never be replaced.
+//! aggregated.
 //!
 //! If static columns are selected, a regular row's context is paired with that of its static row.
 
-use bytes::Bytes;
 use repair::version::{CausalContext, Dot, Version, VersionVector};
 use schema::{Conflict, RowCopy, RowKey};
 
@@ -15,57 +13,14 @@ use super::evaluate::{RowCells, View};
 use crate::error::PlanError;
 use crate::seal::{Purpose, pair, seal};
 
-// The shell recognizes these warnings by their first word.
-const NEWEST_WARNING: &str = "context() also covers older siblings that the limit left out, and a \
-    write with it replaces them: read without the limit to see them";
-
 impl ResultFormat {
-    /// The warning for an aggregate of several versions of one row.
-    pub(crate) const AGGREGATE_WARNING: &str = "the aggregate includes each sibling as a row of its \
-        own: system_views.conflicts lists the rows with siblings";
-
-    /// Returns the warning for the result of [`Self::write`], if any.
-    pub fn warning(&self, key: &RowKey, row: &RowCopy) -> Option<&'static str> {
-        self.context_warning(key.as_bytes(), row, self.limit)
-            .or_else(|| self.aggregate_warning(key.as_bytes(), row, self.limit))
-    }
-
-    /// Returns a warning if the aggregates take several siblings among `most` result rows.
-    pub(crate) fn aggregate_warning(
-        &self,
-        key: &Bytes,
-        row: &RowCopy,
-        most: usize,
-    ) -> Option<&'static str> {
-        let may_repeat = most > 1 && self.has_siblings(row) && self.has_aggregates();
-        (may_repeat && self.count(key, row).ok()? > 1).then_some(Self::AGGREGATE_WARNING)
-    }
-
-    /// Notes that the statement asks for at most `limit` versions of each row.
-    pub(crate) fn taking_newest(mut self, limit: Option<usize>) -> Self {
-        self.newest = limit.filter(|_| !self.is_filtered() && !self.is_grouped());
-        self
-    }
-
-    /// Returns a warning if the context of `most` result rows covers other versions too.
-    pub(crate) fn context_warning(
-        &self,
-        key: &Bytes,
-        row: &RowCopy,
-        most: usize,
-    ) -> Option<&'static str> {
-        let warning = self.reason_to_cover_all(most).filter(|_| self.may_spare(row))?;
-        let living = self.versions(RowKey::is_of_static_row(key), row).count();
-        let returned = self.count(key, row).ok()?.min(most);
-        (1..living).contains(&returned).then_some(warning)
-    }
-
     /// Whether the result depends on which of the row's versions are returned together.
     pub(crate) fn may_spare(&self, row: &RowCopy) -> bool {
         self.has_siblings(row) && self.execution.projection.shows_context()
     }
 
-    fn has_siblings(&self, row: &RowCopy) -> bool {
+    /// Whether a row of a siblings table has several versions, which may have expired.
+    pub(crate) fn has_siblings(&self, row: &RowCopy) -> bool {
         self.execution.projection.table.conflict == Conflict::Siblings
             && row.as_siblings().is_some_and(|row| row.versions().len() > 1)
     }
@@ -119,15 +74,7 @@ impl ResultFormat {
         Ok(cells)
     }
 
-    /// Returns why the context of that many result rows spares no sibling, as a warning.
-    fn reason_to_cover_all(&self, returned: usize) -> Option<&'static str> {
-        (self.newest == Some(returned)).then_some(NEWEST_WARNING)
-    }
-
     fn spared(&self, key: &RowKey, row: &RowCopy, returned: &[Version]) -> Vec<Dot> {
-        if self.reason_to_cover_all(returned.len()).is_some() {
-            return Vec::new();
-        }
         let living = self.versions(key.is_static(), row).filter_map(View::sibling);
         living.filter(|version| !returned.contains(version)).map(|version| version.dot).collect()
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use repair::cells;
-use repair::version::{Expiry, Version};
+use repair::version::{Expiry, Version, VersionColumn};
 use schema::RowCopy;
 use smallvec::SmallVec;
 use types::CqlType;
@@ -13,13 +13,12 @@ use types::collection::{elements, normalise};
 use types::key::encode_comparable;
 use types::tuple::{fields, with_fields};
 
+use super::column_index::ColumnIndex;
 use crate::budget::{ITEM_BYTES, number_cost};
 use crate::error::{CounterError, PlanError};
 use crate::expiry::timestamp_ms;
 use crate::functions::{Calls, cast};
-use crate::project::{
-    ChangeField, Ends, Inner, Projection, ResolvedSelector, ValueSource, is_collection,
-};
+use crate::project::{ChangeField, Ends, Inner, Projection, ResolvedSelector, ValueSource};
 use crate::writers::Writers;
 
 const US_PER_SECOND: i64 = 1_000_000;
@@ -109,6 +108,8 @@ pub(super) struct ResultRow<'a> {
     pub(super) version: View<'a>,
     /// The static columns.
     pub(super) statics: View<'a>,
+    version_index: ColumnIndex<'a>,
+    static_index: ColumnIndex<'a>,
 }
 
 impl Execution {
@@ -160,7 +161,18 @@ impl<'a> View<'a> {
     }
 }
 
-impl ResultRow<'_> {
+impl<'a> ResultRow<'a> {
+    pub(super) fn new(
+        execution: &'a Execution,
+        cells: &'a RowCells,
+        version: View<'a>,
+        statics: View<'a>,
+    ) -> Self {
+        let version_index = ColumnIndex::default();
+        let static_index = ColumnIndex::default();
+        Self { execution, cells, version, statics, version_index, static_index }
+    }
+
     /// Returns a copy of the value of a selection, or `None` for null.
     pub(super) fn value(&self, shown: &ResolvedSelector) -> Result<Option<Vec<u8>>, PlanError> {
         Ok(self.counted(&shown.of)?.map(Cow::into_owned))
@@ -325,14 +337,23 @@ impl ResultRow<'_> {
         Err(CounterError::Range { column: column.unwrap_or_default() })
     }
 
+    /// Returns a live column of `version`, which is this row's own or that of its static columns.
+    fn stored(&self, version: &Version, id: u32) -> Option<VersionColumn<'a>> {
+        let (version, index) = match self.version {
+            View::Version(own) if std::ptr::eq(own, version) => (own, &self.version_index),
+            _ => (self.statics.sibling()?, &self.static_index),
+        };
+        index.get(&version.columns, id, self.execution.now_us)
+    }
+
     /// Returns the live value of a column in `view`.
-    fn column<'v>(&self, view: View<'v>, id: u32) -> Option<Cow<'v, [u8]>> {
+    fn column<'v>(&'v self, view: View<'v>, id: u32) -> Option<Cow<'v, [u8]>> {
         let now = self.execution.now_us;
         match view {
             View::Version(version) => {
-                version.columns.get(id, now).map(|column| Cow::Borrowed(column.value))
+                self.stored(version, id).map(|column| Cow::Borrowed(column.value))
             }
-            View::Cells(row) => match self.kind(id).filter(|kind| is_collection(kind)) {
+            View::Cells(row) => match self.collection_kind(id) {
                 Some(kind) => assembled(kind, row, id, now).map(Cow::Owned),
                 None => row.cell(id, now)?.value.as_deref().map(Cow::Borrowed),
             },
@@ -340,10 +361,10 @@ impl ResultRow<'_> {
         }
     }
 
-    fn kind(&self, id: u32) -> Option<&CqlType> {
-        let columns = &self.execution.projection.table.columns;
-        let is_it = |column: &&schema::Column| !column.kind.is_key() && column.id.0 == id;
-        columns.iter().find(is_it).map(|column| &column.ty)
+    /// Returns the type of a column, if it is a non-frozen collection or UDT.
+    fn collection_kind(&self, id: u32) -> Option<&CqlType> {
+        let Projection { table, collections, .. } = &*self.execution.projection;
+        collections.get(&id).map(|at| &table.columns[*at].ty)
     }
 
     /// Returns the write time of a column. All columns of a version share one write time. For a
@@ -351,7 +372,7 @@ impl ResultRow<'_> {
     fn write_time(&self, id: u32) -> Option<i64> {
         let now = self.execution.now_us;
         match self.view_of(id) {
-            View::Version(version) => version.columns.get(id, now).map(|_| version.write_time),
+            View::Version(version) => self.stored(version, id).map(|_| version.write_time),
             View::Cells(row) => {
                 let cells = row.elements(id, now).map(|(_, cell)| cell).chain(row.cell(id, now));
                 cells.map(|cell| cell.stamp.timestamp).max()
@@ -369,7 +390,7 @@ impl ResultRow<'_> {
         slices: &[Ends],
         what: impl Fn(&cells::Cell) -> Option<Vec<u8>>,
     ) -> Result<Option<Cow<'_, [u8]>>, PlanError> {
-        let (View::Cells(row), Some(kind)) = (self.view_of(id), self.kind(id)) else {
+        let (View::Cells(row), Some(kind)) = (self.view_of(id), self.collection_kind(id)) else {
             return Ok(None);
         };
         self.spend_on_elements(id)?;
@@ -480,7 +501,7 @@ impl ResultRow<'_> {
     fn expiry(&self, id: u32) -> Option<Expiry> {
         let now = self.execution.now_us;
         match self.view_of(id) {
-            View::Version(version) => version.columns.get(id, now).map(|column| column.expiry),
+            View::Version(version) => self.stored(version, id).map(|column| column.expiry),
             View::Cells(row) => latest_expiry(row, id, now),
             View::Nothing => None,
         }

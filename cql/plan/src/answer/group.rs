@@ -16,8 +16,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use schema::{RowCopy, RowKey};
 
+use super::aggregate::RunningItem;
 use super::evaluate::{Execution, ResultRow, View};
-use super::{AggregateRow, ResultFormat, RunningItem, row_key};
+use super::{AggregateRow, ResultFormat, row_key};
 use crate::error::PlanError;
 use crate::project::{Item, Projection};
 
@@ -55,8 +56,7 @@ impl ResultFormat {
         let cells = self.key_cells(&key)?;
         let execution = self.by.as_deref().unwrap_or(&self.execution);
         execution.refill(|| key.as_bytes().len());
-        let (version, statics) = (View::Nothing, View::Nothing);
-        let line = ResultRow { execution, cells: &cells, version, statics };
+        let line = ResultRow::new(execution, &cells, View::Nothing, View::Nothing);
         let shown = execution.projection.items.iter().filter_map(|item| match item {
             Item::Each(shown) => Some(shown),
             Item::Aggregate(..) | Item::Made(..) => None,
@@ -65,7 +65,7 @@ impl ResultFormat {
         Ok(Group { by, totals: self.totals() })
     }
 
-    /// Adds at most `most` result rows of a stored row to the group.
+    /// Adds a stored row to the group, which sees at most `most` of its result rows.
     pub(crate) fn add_to(
         &self,
         group: &mut Group,

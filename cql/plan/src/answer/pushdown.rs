@@ -44,11 +44,20 @@ struct PushdownRequest {
     now_us: i64,
     /// The budget for the values of one row.
     row_bytes_max: usize,
-    /// Whether only the number of result rows is needed.
-    counts: bool,
+    wanted: Wanted,
     /// The ids of the collections that the statement does not use.
     unused: Vec<u32>,
     tests: Vec<ColumnsTest>,
+}
+
+/// What the coordinator needs of the rows that pass. A replica that cannot decode this sends the
+/// whole page.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+enum Wanted {
+    Rows,
+    /// The number of their siblings. It is never sent or evaluated, and only reserves its number.
+    SiblingCount,
+    RowCount,
 }
 
 /// A [`RowTest`] of plain columns.
@@ -96,7 +105,8 @@ impl ResultFormat {
         if !counts && unused.is_empty() && tests.is_empty() {
             return None;
         }
-        let request = PushdownRequest { now_us: now, row_bytes_max, counts, unused, tests };
+        let wanted = if counts { Wanted::RowCount } else { Wanted::Rows };
+        let request = PushdownRequest { now_us: now, row_bytes_max, wanted, unused, tests };
         let message =
             postcard::to_stdvec(&request).ok().filter(|it| it.len() <= MESSAGE_BYTES_MAX)?;
         Some(SelectPushdown { table: Arc::clone(table), request, message: message.into() })
@@ -106,8 +116,9 @@ impl ResultFormat {
 impl SelectPushdown {
     /// Decodes the [message](Pushdown::message) of a coordinator that has the same `table`.
     pub fn decode(table: &Arc<Table>, message: Bytes) -> Option<Self> {
-        let request = postcard::from_bytes(&message).ok()?;
-        Some(Self { table: Arc::clone(table), request, message })
+        let request: PushdownRequest = postcard::from_bytes(&message).ok()?;
+        let is_known = request.wanted != Wanted::SiblingCount;
+        is_known.then(|| Self { table: Arc::clone(table), request, message })
     }
 
     /// Returns the format of `count(*)` with the filter, or `None` if that does not fit the table.
@@ -136,19 +147,18 @@ impl Pushdown for SelectPushdown {
     }
 
     fn helps_locally(&self) -> bool {
-        self.request.counts || !self.request.unused.is_empty()
+        self.request.wanted == Wanted::RowCount || !self.request.unused.is_empty()
     }
 
     fn evaluate(
         &self,
         rows: &mut dyn Iterator<Item = StoredRow>,
     ) -> Option<(Vec<(Bytes, RowCopy)>, Omitted)> {
-        let PushdownRequest { now_us, counts, ref unused, ref tests, .. } = self.request;
+        let PushdownRequest { now_us, wanted, ref unused, ref tests, .. } = self.request;
+        let counts = wanted == Wanted::RowCount;
         let format = if counts || !tests.is_empty() { Some(self.counting_format()?) } else { None };
         let part = RowPart { unused: unused.clone(), now: now_us };
         let (mut kept, mut omitted) = (Vec::new(), Omitted::default());
-        // The sums of a filtered count do not reveal siblings, so one such row is sent.
-        let mut needs_example = !tests.is_empty();
         for StoredRow { key, value, deletion } in rows {
             let (mut row, skipped) =
                 RowCopy::decode_part(self.table.conflict, &value, &part).ok()?;
@@ -160,14 +170,13 @@ impl Pushdown for SelectPushdown {
             if let Some(format) = format.as_ref().filter(|_| !RowKey::is_of_static_row(key)) {
                 let bytes = key.len() + row.bytes();
                 format.fold(&mut row);
-                let count = format.count(key, &row).ok()?;
-                let is_deleted = count == 0 && format.living(&row) == 0;
-                let is_example = count > 1 && std::mem::take(&mut needs_example);
+                let passes = format.count(key, &row).ok()? > 0;
+                let is_deleted = !passes && format.living(&row) == 0;
                 // A page may end within a round, and counts only the deleted rows before its end.
-                if (counts && !is_example) || (count == 0 && !is_deleted) {
+                if counts || (!passes && !is_deleted) {
                     omitted.rows += 1;
                     omitted.deleted += usize::from(is_deleted);
-                    omitted.counted += count;
+                    omitted.counted += usize::from(passes);
                     omitted.bytes += bytes;
                     continue;
                 }

@@ -117,7 +117,7 @@ impl ResultFormat {
     /// Builds the result row for one version.
     pub(super) fn line<'a>(&'a self, cells: &'a RowCells, version: View<'a>) -> ResultRow<'a> {
         let statics = if cells.is_static { version } else { self.newest_static() };
-        ResultRow { execution: &self.execution, cells, version, statics }
+        ResultRow::new(&self.execution, cells, version, statics)
     }
 
     /// Returns the version of the static row that is shown with regular rows.

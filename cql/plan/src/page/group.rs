@@ -51,15 +51,14 @@ impl PageOp {
         }
         self.pause_behind(key);
         let Some(groups) = &mut self.groups else { return Ok(RowOutcome::Passed) };
-        let most = if groups.is_distinct || !self.answer.has_aggregates() { 1 } else { usize::MAX };
+        let takes_first = groups.is_distinct || !self.answer.has_aggregates();
+        let most = if self.answer.has_aggregates() { usize::MAX } else { 1 };
         if let Some(limit) = self.of_partition.as_mut().filter(|_| groups.is_distinct) {
             limit.has_refused = true;
         }
-        let Some(open) = groups.open.as_mut().filter(|open| most > 1 || open.is_empty()) else {
+        let Some(open) = groups.open.as_mut().filter(|open| !takes_first || open.is_empty()) else {
             return Ok(RowOutcome::Passed);
         };
-        self.guard.warn(self.answer.context_warning(key, row, most));
-        self.guard.warn(self.answer.aggregate_warning(key, row, most));
         self.answer.add_to(open, key, row, most)?;
         Ok(RowOutcome::Shown)
     }

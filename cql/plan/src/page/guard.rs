@@ -97,13 +97,6 @@ impl PageGuard {
         self.deleted_rows.refuse(deleted, || self.deleted(deleted))
     }
 
-    /// Adds a warning, unless the page has it already.
-    pub(super) fn warn(&mut self, warning: Option<&str>) {
-        if let Some(warning) = warning {
-            self.warnings.add(warning.to_owned());
-        }
-    }
-
     /// Returns all warnings for the client.
     pub(super) fn finish(mut self, deleted: usize) -> Vec<String> {
         self.leave_partition();

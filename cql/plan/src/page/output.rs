@@ -87,7 +87,6 @@ impl PageOp {
             let DeferredRow { row, static_row, kept } = deferred;
             let (ranks, versions): (Vec<_>, Vec<_>) = kept.into_iter().unzip();
             self.answer.set_static_row(Some(static_row));
-            self.guard.warn(self.answer.context_warning(key.as_bytes(), &row, versions.len()));
             let formatted = self.answer.format_siblings(&key, &row, &versions)?;
             for (rank, cells) in ranks.into_iter().zip(formatted) {
                 sorted.bytes += cells.bytes();

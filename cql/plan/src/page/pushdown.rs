@@ -3,7 +3,7 @@
 use schema::Omitted;
 
 use super::PageOp;
-use crate::answer::{ResultFormat, SelectPushdown};
+use crate::answer::SelectPushdown;
 
 impl PageOp {
     /// Returns what a replica may leave out of each round.
@@ -19,8 +19,6 @@ impl PageOp {
         self.deleted += omitted.deleted;
         if let Some(totals) = self.totals.as_mut().filter(|_| omitted.counted > 0) {
             totals.add_count(omitted.counted);
-            let has_siblings = omitted.counted + omitted.deleted > omitted.rows;
-            self.guard.warn(has_siblings.then_some(ResultFormat::AGGREGATE_WARNING));
         }
         self.guard.add(self.row_ranges.front(), omitted.rows, [omitted.bytes]);
     }

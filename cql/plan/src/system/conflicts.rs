@@ -172,7 +172,7 @@ impl ConflictsOp {
             ("keyspace_name", text(&table.keyspace)),
             ("table_name", text(&table.name)),
             ("token", Value::Bigint(key.token().value())),
-            ("key", text(shown(table, &key).ok_or_else(damaged)?)),
+            ("key", text(key_relations(table, &key).ok_or_else(damaged)?)),
             ("siblings", Value::Int(siblings)),
             ("written_at", Value::Set(at.into_iter().map(text).collect())),
         ];
@@ -231,7 +231,7 @@ fn tables(select: &BoundSelect, request: &BindContext<'_>) -> VecDeque<Arc<Table
 
 /// Formats the primary key as WHERE relations. Returns `None` if the stored key does not match the
 /// table.
-fn shown(table: &Table, key: &RowKey) -> Option<String> {
+pub(crate) fn key_relations(table: &Table, key: &RowKey) -> Option<String> {
     let relation = |name: &str, kind: &CqlType, bytes: &[u8]| {
         Some(format!("{} = {}", Name::new(name), Value::decode(kind, bytes).ok()?))
     };

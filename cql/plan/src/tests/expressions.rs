@@ -65,13 +65,34 @@ fn aggregates_may_appear_anywhere_in_an_expression() {
     for (selected, name, value) in [
         ("max(w) - min(w)", "system.max(w) - system.min(w)", "2"),
         ("abs(max(-w))", "system.abs(system.max(-w))", "5"),
-        ("CAST(count(*) AS int)", "cast(count as int)", "2"),
+        ("CAST(count(*) AS int)", "cast(count as int)", "1"),
         ("sum(w * 2) + w", "system.sum(w * 2) + w", "31"),
-        ("JSON count(*), max(v)", "[json]", "{\"count\": 2, \"system.max(v)\": \"old\"}"),
     ] {
-        let result = show(selected);
-        assert_eq!((result.names(), result.texts()), (vec![name], vec![value.to_owned()]));
+        // The context lets the aggregates merge the siblings.
+        let result = show(&format!("{selected}, context()"));
+        assert_eq!(result.names(), [name, "context()"]);
+        assert!(result.texts()[0].starts_with(&format!("{value} | ")), "{selected}");
     }
+    assert_eq!(show("JSON count(*), max(k)").texts(), ["{\"count\": 1, \"system.max(k)\": 1}"]);
+}
+
+#[test]
+fn an_aggregate_fails_only_if_siblings_differ_in_its_argument() {
+    for function in ["count", "sum", "avg", "min", "max"] {
+        let error = try_show(&format!("1 + {function}(w)"), &[]).unwrap_err().to_string();
+        let wanted = format!(
+            "{function}() is ambiguous, because the siblings of the row of app.t WHERE k = 1"
+        );
+        assert!(error.starts_with(&wanted), "{error}");
+    }
+    let agreed = show("count(*), sum(k), sum(w % 2), count(tags), count(uuid()), v");
+    assert_eq!(agreed.texts(), ["1 | 1 | 1 | 0 | 1 | new"]);
+}
+
+#[test]
+fn with_the_context_an_aggregate_takes_each_value_of_a_row_once() {
+    let merged = show("count(*), count(w), sum(k), sum(w), avg(w), min(w), max(w), context()");
+    assert!(merged.texts()[0].starts_with("1 | 1 | 1 | 12 | 6 | 5 | 7 | "), "{:?}", merged.texts());
 }
 
 #[test]

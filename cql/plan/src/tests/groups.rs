@@ -35,7 +35,7 @@ impl Query {
         let what = if self.is_distinct {
             "DISTINCT p, count(*)"
         } else {
-            "p, c, count(*), sum(c), min(d), max(v), v"
+            "p, c, count(*), sum(c), min(d), max(d), v"
         };
         format!("SELECT {what} FROM lines{from} GROUP BY {by}{}{limits}", self.which.order())
     }
@@ -73,11 +73,10 @@ impl Query {
             return format!("{} | 1", first.p);
         }
         let value = |row: &Row, n: usize| format!("{}.{}.{}.{n}", row.p, row.c, row.d);
-        let count: usize = group.iter().map(|row| row.versions).sum();
-        let versions = |row: &&Row| i32::try_from(row.versions).unwrap();
-        let sum: i32 = group.iter().map(|row| row.c * versions(row)).sum();
+        let count = group.len();
+        let sum: i32 = group.iter().map(|row| row.c).sum();
         let least = group.iter().map(|row| &row.d).min().unwrap();
-        let greatest = group.iter().map(|row| value(row, row.versions - 1)).max().unwrap();
+        let greatest = group.iter().map(|row| &row.d).max().unwrap();
         let v = value(first, first.versions - 1);
         format!("{} | {} | {count} | {sum} | {least} | {greatest} | {v}", first.p, first.c)
     }

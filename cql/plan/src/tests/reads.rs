@@ -154,10 +154,10 @@ fn a_limit_cuts_within_a_row_and_counts_do_not_change() {
 }
 
 #[test]
-fn count_counts_versions() {
+fn count_takes_a_row_with_siblings_once() {
     let fixture = Fixture::new();
     let two = show(&fixture, "SELECT count(*) FROM t WHERE k = 1 LIMIT 1", &two_versions(&fixture));
-    assert_eq!((two.names(), two.texts()), (vec!["count"], vec!["2".to_owned()]));
+    assert_eq!((two.names(), two.texts()), (vec!["count"], vec!["1".to_owned()]));
     let none = show(&fixture, "SELECT COUNT(1) AS n FROM t WHERE k = 1", &row(3, vec![]));
     assert_eq!((none.names(), none.texts()), (vec!["n"], vec!["0".to_owned()]));
 }
@@ -267,7 +267,7 @@ proptest! {
         );
         prop_assert_eq!(show(&fixture, &text, &stored).texts(), wanted);
         let counted = show(&fixture, "SELECT count(*) FROM t WHERE k = 1", &stored);
-        prop_assert_eq!(counted.texts(), [count.to_string()]);
+        prop_assert_eq!(counted.texts(), [count.min(1).to_string()]);
     }
 
     /// Keys of every type round-trip.

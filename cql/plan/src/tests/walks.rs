@@ -316,7 +316,7 @@ proptest! {
         let stored = Stored::new(&model);
         let rows = which.rows(&model);
         let living: Vec<&Row> =
-            rows.iter().flat_map(|row| std::iter::repeat_n(row, row.versions)).collect();
+            rows.iter().filter(|row| row.versions > 0).collect();
         let sum: i32 = living.iter().map(|row| row.c).sum();
         let mean = i32::try_from(living.len()).ok().and_then(|count| sum.checked_div(count));
         let of = |value: Option<i32>| value.map_or("null".to_owned(), |value| value.to_string());

@@ -51,20 +51,35 @@ impl ViewKey {
     }
 
     /// Returns the view's rows for a merged base row. Each sibling is only under its own key.
-    pub fn rows(&self, key: &RowKey, mut row: RowCopy, now_us: i64) -> Vec<(RowKey, RowCopy)> {
+    pub fn rows(&self, key: &RowKey, row: RowCopy, now_us: i64) -> Vec<(RowKey, RowCopy)> {
+        self.split(|regular| self.key(key, regular), row, now_us)
+    }
+
+    /// Like [`Self::rows`], given any of the row's keys in the view.
+    pub fn rows_beside(&self, key: &RowKey, row: RowCopy, now_us: i64) -> Vec<(RowKey, RowCopy)> {
+        self.split(|regular| self.key_from(&self.view, key, regular), row, now_us)
+    }
+
+    /// `key_of` returns the view's key for a value of the column outside the base's key.
+    fn split(
+        &self,
+        key_of: impl Fn(&[u8]) -> Option<RowKey>,
+        mut row: RowCopy,
+        now_us: i64,
+    ) -> Vec<(RowKey, RowCopy)> {
         let Some(ColumnId(id)) = self.regular else {
-            return self.key(key, &[]).map(|key| (key, row)).into_iter().collect();
+            return key_of(&[]).map(|key| (key, row)).into_iter().collect();
         };
         row.fold(self.conflict);
         let RowCopy::Siblings(siblings) = &row else {
             let value = row.as_cells().and_then(|cells| cells.cell(id, now_us)?.value.as_deref());
-            let key = value.and_then(|value| self.key(key, value));
+            let key = value.and_then(key_of);
             return key.map(|key| (key, row)).into_iter().collect();
         };
         let mut by_key: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for version in siblings.versions() {
             if let Some(key) =
-                version.columns.get(id, now_us).and_then(|it| self.key(key, it.value))
+                version.columns.get(id, now_us).and_then(|column| key_of(column.value))
             {
                 by_key.entry(key).or_default().push(version.clone());
             }
@@ -108,17 +123,22 @@ impl ViewKey {
     /// Returns the view's key for a base row that has `regular` in the column outside its key.
     /// Returns `None` if a value is too long for a key, or is an empty value without an encoding.
     pub(super) fn key(&self, base: &RowKey, regular: &[u8]) -> Option<RowKey> {
+        self.key_from(&self.base, base, regular)
+    }
+
+    /// Like [`Self::key`], but takes the other values from a `known` key of these `columns`.
+    fn key_from(&self, columns: &[Column], known: &RowKey, regular: &[u8]) -> Option<RowKey> {
         if regular.len() > KEY_BYTES_MAX {
             return None;
         }
-        let partition_key = base.partition_key();
-        let values = decode(&self.base, &partition_key, base.clustering(), |_| true);
+        let partition_key = known.partition_key();
+        let values = decode(columns, &partition_key, known.clustering(), |_| true);
         let is_composite = self.view.get(1).is_some_and(is_partition);
         let (mut partition, mut clustering) = (Vec::new(), Vec::with_capacity(64));
         for column in &self.view {
-            let value: &[u8] = match self.base.iter().position(|it| it.id == column.id) {
-                Some(at) => values.get(at)?.as_ref(),
-                None => regular,
+            let value: &[u8] = match columns.iter().position(|other| other.id == column.id) {
+                Some(at) if self.regular != Some(column.id) => values.get(at)?.as_ref(),
+                _ => regular,
             };
             if let ColumnKind::Clustering(_, order) = column.kind {
                 encode_component(&column.ty, value, order, &mut clustering).ok()?;
@@ -131,7 +151,7 @@ impl ViewKey {
                 partition.extend_from_slice(value);
             }
         }
-        Some(RowKey::new(base.table_epoch(), Token::of_key(&partition), &partition, &clustering))
+        Some(RowKey::new(known.table_epoch(), Token::of_key(&partition), &partition, &clustering))
     }
 }
 

@@ -2,6 +2,9 @@
 //!
 //! `docs/reference/cql.md` lists the members. One that is false, empty or unknown is left out.
 
+use std::cell::LazyCell;
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use repair::cells::{Expiry, Row};
 use schema::{Column, Table};
@@ -44,8 +47,10 @@ impl Details<'_> {
                 object.number("timestamp", timestamp)?;
                 match view {
                     View::Version(version) => {
-                        let columns = version.columns.iter().filter(|it| {
-                            it.expiry != Expiry::Never && non_key(table).any(|of| of.id.0 == it.id)
+                        let known: LazyCell<BTreeSet<_>, _> =
+                            LazyCell::new(|| non_key(table).map(|column| column.id.0).collect());
+                        let columns = version.columns.iter().filter(|column| {
+                            column.expiry != Expiry::Never && known.contains(&column.id)
                         });
                         object.ttl(columns.map(|it| it.expiry).chain(version.marker), now_us)?;
                     }

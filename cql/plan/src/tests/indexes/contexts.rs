@@ -17,6 +17,8 @@ const PARTIAL: &[(&str, &str)] = &[
     ("WHERE f = 1 ALLOW FILTERING", "3 2"),
     ("WHERE k = 1 AND c = 1 AND f > 1 ALLOW FILTERING", "1"),
     ("WHERE k = 1 AND c = 1 AND f > 0 LIMIT 1 ALLOW FILTERING", "2 1"),
+    ("WHERE k = 1 AND c = 1 LIMIT 1", "2 1"),
+    ("WHERE k = 1 AND c = 1 PER PARTITION LIMIT 2", "1"),
     ("WHERE k = 1 LIMIT 2", "1"),
     ("PER PARTITION LIMIT 1", "2 1"),
     ("GROUP BY k, c", "2 1"),
@@ -47,21 +49,18 @@ fn clustered() -> Indexed {
 
 impl Indexed {
     /// Executes a SELECT that begins with `k, context()`. Returns the context of the result rows
-    /// with `k = 1`, and whether there is a warning about it.
-    fn context(&self, text: &str) -> (String, bool) {
-        let is_about_context = |warning: &str| warning.starts_with("context()");
+    /// with `k = 1`.
+    fn context(&self, text: &str) -> String {
         let request = self.fixture.request();
-        let (result, is_warned) = match self.fixture.plan_of(text, &[], &request) {
+        let result = match self.fixture.plan_of(text, &[], &request) {
             Ok(Plan::ReadRow(plan)) => {
-                let (answer, key, row) = (&plan.answer, &plan.key, &self.rows[plan.key.as_bytes()]);
-                let result = shown(answer.columns(), |out| answer.write(out, key, row).unwrap());
-                (result, answer.warning(key, row).is_some_and(is_about_context))
+                let row = &self.rows[plan.key.as_bytes()];
+                shown(plan.answer.columns(), |out| plan.answer.write(out, &plan.key, row).unwrap())
             }
             Ok(Plan::ReadPartition(plan)) => {
                 let server = Server { evaluates: plan.searches.is_empty(), ..SEARCHING };
                 let page = self.read(*plan, server, false).finish();
-                let is_warned = page.warnings().iter().any(|it| is_about_context(it));
-                (shown(page.columns(), |out| page.write(out).unwrap()), is_warned)
+                shown(page.columns(), |out| page.write(out).unwrap())
             }
             other => panic!("{text}: {other:?}"),
         };
@@ -69,7 +68,7 @@ impl Indexed {
         let mut contexts: Vec<_> = rows.map(|row| hex(row[1].as_ref().unwrap())).collect();
         contexts.dedup();
         assert_eq!(contexts.len(), 1, "{text}");
-        (format!("0x{}", contexts[0]), is_warned)
+        format!("0x{}", contexts[0])
     }
 
     /// Executes a write on the stored rows, and returns `selection` of the CQL partition 1.
@@ -94,8 +93,7 @@ impl Indexed {
 fn a_write_replaces_exactly_the_siblings_that_were_returned() {
     for (clauses, left) in PARTIAL {
         let table = clustered();
-        let (context, is_warned) = table.context(&format!("SELECT k, context() FROM x {clauses}"));
-        assert!(!is_warned, "{clauses}");
+        let context = table.context(&format!("SELECT k, context() FROM x {clauses}"));
         assert_eq!(table.left_by(DELETE, &context, "n"), *left, "{clauses}");
     }
 }
@@ -104,23 +102,26 @@ fn a_write_replaces_exactly_the_siblings_that_were_returned() {
 fn a_filter_or_a_limit_that_leaves_out_no_sibling_has_the_whole_context() {
     let table = clustered();
     let read = |clauses| table.context(&format!("SELECT k, context() FROM x {clauses}"));
-    let (whole, _) = read("");
+    let whole = read("");
     for clauses in ["WHERE n > 0", "WHERE k = 1 AND c = 1 LIMIT 3", "WHERE k = 1 LIMIT 3"] {
-        assert_eq!(read(clauses), (whole.clone(), false), "{clauses}");
+        assert_eq!(read(clauses), whole, "{clauses}");
     }
 }
 
 #[test]
-fn a_read_of_the_newest_sibling_warns_that_it_covers_all() {
+fn a_limit_spares_the_older_siblings_of_a_row_without_clustering_columns() {
     let table = table("s int, PRIMARY KEY (k)");
     let read = |clauses| table.context(&format!("SELECT k, context() FROM x {clauses}"));
-    let (whole, _) = read("");
-    for clauses in ["WHERE k = 1 LIMIT 1", "PER PARTITION LIMIT 2"] {
-        assert_eq!(read(clauses), (whole.clone(), true), "{clauses}");
-    }
     let newest = read("WHERE n = 3");
-    for clauses in ["LIMIT 1", "PER PARTITION LIMIT 2 LIMIT 1", "WHERE n > 0 PER PARTITION LIMIT 1"]
-    {
+    assert_ne!(newest, read(""));
+    for clauses in [
+        "LIMIT 1",
+        "WHERE k = 1 LIMIT 1",
+        "WHERE k IN (1, 2) PER PARTITION LIMIT 1",
+        "PER PARTITION LIMIT 1",
+        "PER PARTITION LIMIT 2 LIMIT 1",
+        "WHERE n > 0 PER PARTITION LIMIT 1",
+    ] {
         assert_eq!(read(clauses), newest, "{clauses}");
     }
 }
@@ -130,7 +131,7 @@ fn aggregated_siblings_count_as_returned() {
     for clauses in ["", "AND c = 1", "GROUP BY k"] {
         let table = clustered();
         let select = format!("SELECT k, context(), sum(n) FROM x WHERE k = 1 AND n < 3 {clauses}");
-        let (context, _) = table.context(&select);
+        let context = table.context(&select);
         assert_eq!(table.left_by(DELETE, &context, "n"), "3", "{select}");
     }
 }
@@ -141,13 +142,14 @@ fn static_siblings_that_were_not_returned_stay() {
     let beside = "INSERT INTO x (k, c, s) VALUES (1, 1, null) USING CONTEXT ?";
     for (select, write, left) in [
         ("DISTINCT k, context(), s FROM x LIMIT 2", alone, "1"),
+        ("DISTINCT k, context(), s FROM x WHERE k = 1 LIMIT 1", alone, "2 1"),
         ("DISTINCT k, context(), s FROM x WHERE s = 2 ALLOW FILTERING", alone, "3 1"),
         ("DISTINCT k, context(), s FROM x GROUP BY k", alone, "2 1"),
         ("k, context(), s FROM x", beside, "2 1"),
         ("k, context(), s FROM x WHERE k IN (1, 2) ORDER BY c LIMIT 2", beside, "2 1"),
     ] {
         let table = clustered();
-        let (context, _) = table.context(&format!("SELECT {select}"));
+        let context = table.context(&format!("SELECT {select}"));
         assert_eq!(table.left_by(write, &context, "DISTINCT s"), left, "{select}");
     }
 }

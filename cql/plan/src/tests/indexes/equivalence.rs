@@ -246,8 +246,8 @@ fn query() -> impl Strategy<Value = Query> {
         ("k, count(*)", "GROUP BY PARTITION_KEY"),
         ("k, c, n, s", "LIMIT 3"),
         ("k, c, n, s", "PER PARTITION LIMIT 2"),
-        ("count(*), count(c), max(s)", ""),
-        ("k, count(*), max(n), max(s)", "GROUP BY PARTITION_KEY"),
+        ("count(*), count(c), max(c), s", ""),
+        ("k, count(*), max(c), n, s", "GROUP BY PARTITION_KEY"),
         ("k, c, count(*)", "GROUP BY PARTITION_KEY, c PER PARTITION LIMIT 1"),
     ];
     let server = (1..6_usize, 0..4_usize, prop_oneof![Just(0), any::<u8>()], any::<[bool; 2]>());

@@ -72,6 +72,29 @@ fn the_encoding_of_a_pushdown_is_stable() {
     let plan = table().plan("SELECT count(*) FROM x WHERE n > 1 ALLOW FILTERING");
     assert_eq!(
         hex(plan.page.pushdown().unwrap().message()),
-        "8080f281838985068080802001010401010201050180000001000000000000"
+        "8080f281838985068080802002010401010201050180000001000000000000"
     );
+}
+
+#[test]
+fn a_replica_counts_rows_and_never_siblings() {
+    let mut table = Indexed::new("k int, c int, n int, PRIMARY KEY (k, c)", "");
+    for row in ["1, 1", "1, 2", "1, 3", "2, 1", "2, 2", "3, 0"] {
+        table.write(&format!("INSERT INTO x (k, c, n) VALUES (1, {row})"));
+    }
+    for (clause, count) in [("", "3"), ("WHERE n > 0", "2"), ("WHERE n = 1", "2")] {
+        let text = format!("SELECT count(*) FROM x {clause} ALLOW FILTERING");
+        let mut plan = table.plan(&text);
+        let mut rows = Vec::from_iter(table.rows.clone());
+        evaluate(&plan.table, &mut plan.page, &mut rows);
+        assert!(rows.is_empty(), "{text}");
+        plan.page.on_rows(rows, None).unwrap();
+        assert_eq!(texts(plan.page), [count], "{text}");
+    }
+    let plan = table.plan("SELECT count(*) FROM x");
+    let mut message = plan.page.pushdown().unwrap().message().to_vec();
+    let wanted = message.len() - 3;
+    assert_eq!(message[wanted], 2);
+    message[wanted] = 1;
+    assert!(SelectPushdown::decode(&plan.table, message.into()).is_none(), "it asks for siblings");
 }

@@ -117,6 +117,12 @@ impl Query<Which> {
     }
 }
 
+/// Keeps one result row for each key, which is in the first `key_columns` columns.
+fn without_siblings(mut lines: Vec<String>, key_columns: usize) -> Vec<String> {
+    lines.dedup_by_key(|line| line.split('|').take(key_columns).collect::<Vec<_>>().join("|"));
+    lines
+}
+
 fn partition() -> impl Strategy<Value = Partition> {
     let rows = prop::collection::btree_map(0..6_i32, 0..3_usize, 0..5);
     (prop::option::of(0..3_usize), rows).prop_map(|(statics, rows)| Partition { statics, rows })
@@ -176,7 +182,7 @@ proptest! {
         let all = Query { which: Which::All, is_distinct: true, per_partition: None, limit: None };
         let text = "SELECT DISTINCT count(p) FROM shared";
         let (pages, _) = stored(&model).pages(text, 2, round_max);
-        prop_assert_eq!(pages, [[all.answer(&model).len().to_string()]]);
+        prop_assert_eq!(pages, [[without_siblings(all.answer(&model), 1).len().to_string()]]);
     }
 
     #[test]
@@ -185,7 +191,7 @@ proptest! {
     ) {
         let all = Query { which: Which::All, is_distinct: false, per_partition: None, limit: None };
         let (pages, _) = stored(&model).pages("SELECT count(*), count(c) FROM shared", 9, round_max);
-        let answer = all.answer(&model);
+        let answer = without_siblings(all.answer(&model), 2);
         let rows = answer.iter().filter(|line| !line.contains("| null | null |")).count();
         prop_assert_eq!(pages, [[format!("{} | {rows}", answer.len())]]);
     }

@@ -22,7 +22,8 @@ const BUILD_PAUSES: (Duration, Duration) = (Duration::from_millis(10), Duration:
 
 impl Coordinator {
     /// Like [`Self::read_range`], for the table that is derived from `source`. A page may be empty
-    /// and still have a next one. A value that has expired at `now_us` gives no row.
+    /// and still have a next one. A value that has expired at `now_us` gives no row. With
+    /// `keeps_siblings`, a row has all its siblings under each of its keys.
     ///
     /// # Errors
     /// [`ReadError`].
@@ -31,6 +32,7 @@ impl Coordinator {
         read: &RangeRead,
         source: &ViewSource,
         now_us: i64,
+        keeps_siblings: bool,
         deadline: Instant,
     ) -> Result<MergedPage, ReadError> {
         let view_key = ViewKey::new(&source.base, &source.view.key).ok_or(ReadError::Outdated)?;
@@ -57,8 +59,10 @@ impl Coordinator {
         while let Some(selection) = round.next_read() {
             let page = self.read_selected(&base, &selection, deadline).await?;
             let view_rows = |(key, row): (Bytes, RowCopy)| {
+                let whole = keeps_siblings.then(|| row.clone());
                 let rows = RowKey::read(key).map(|key| view_key.rows(&key, row, now_us));
-                rows.into_iter().flatten().map(|(key, row)| (Bytes::from(key), row))
+                let rows = rows.into_iter().flatten();
+                rows.map(move |(key, own)| (Bytes::from(key), whole.clone().unwrap_or(own)))
             };
             plant!(self.faults, AllSiblingsAtKey, {
                 let rows = page.rows.into_iter().flat_map(|(key, whole)| {
