@@ -58,7 +58,7 @@ pub struct Cluster {
     /// Each node's setting of `tables.default_conflict`.
     default_conflicts: Mutex<BTreeMap<HostId, String>>,
     /// The features that each node has announced.
-    features: Mutex<BTreeMap<HostId, Features>>,
+    features: ArcSwap<BTreeMap<HostId, Features>>,
     /// When each down node was first seen to be down.
     silent: Mutex<BTreeMap<HostId, Instant>>,
     /// The nodes that were live at some earlier time since this node started.
@@ -104,7 +104,7 @@ impl Cluster {
             peer_metadata: ArcSwap::default(),
             clock_bounds: Mutex::default(),
             default_conflicts: Mutex::default(),
-            features: Mutex::default(),
+            features: ArcSwap::default(),
             silent: Mutex::default(),
             heard: Mutex::default(),
             relays: Mutex::default(),

@@ -263,6 +263,12 @@ planted_bugs! {
     IgnorePause = "ignore_pause",
     /// An UPDATE without a context builds on the local row, whatever other replicas have.
     UpdateStaleBase = "update_stale_base",
+    /// An UPDATE without a context adds its sibling, and is refused only afterwards.
+    RefuseAfterWrite = "refuse_after_write",
+    /// An UPDATE without a context is refused for a local row that other replicas have deleted.
+    RefuseDeletedRow = "refuse_deleted_row",
+    /// Stand-ins count for a DELETE without a context, although they lack the row.
+    DeleteCountsStandIns = "delete_counts_stand_ins",
     /// A node that reaches no peer after a clean stop keeps its writer id.
     KeepWriterAlone = "keep_writer_alone",
     /// A write to a merge table takes only the version vector of the row that it has read.

@@ -167,14 +167,19 @@ fn the_changes_to_a_partition_are_divided_only_if_they_are_too_large() -> Result
         let refusal = client.refusal(&rows("UPDATE app.merge SET n = n + 1"))?;
         assert_eq!(refusal.message, "counter n would be out of the range of bigint");
         client.run(&format!("UPDATE app.siblings SET v = '{}' {last}", "v".repeat(600_000)))?;
-        let refusal = client.refusal(&rows("UPDATE app.siblings SET n = 1"))?;
+        let refusal = client.refusal(&rows("UPDATE app.siblings USING CONTEXT null SET n = 1"))?;
         ensure!(refusal.message.starts_with("the row would have"), "{refusal:?}");
         for mode in ["merge", "siblings"] {
             assert_eq!(client.rows(&format!("SELECT k FROM app.{mode}"))?.shown()?, ["699"]);
         }
         client.run_at(&format!("DELETE FROM app.siblings {last}"), Consistency::All)?;
+        // A part could be refused after another has been written, so this one is not divided.
+        let value = "v".repeat(10_000);
+        let refusal = client.refusal(&rows(&format!("UPDATE app.siblings SET v = '{value}'")))?;
+        ensure!(refusal.message.ends_with("name fewer rows in each statement"), "{refusal:?}");
         for mode in MODES {
-            let large = format!("UPDATE app.{mode} SET v = '{}'", "v".repeat(10_000));
+            let using = if mode == "siblings" { "USING CONTEXT null" } else { "" };
+            let large = format!("UPDATE app.{mode} {using} SET v = '{value}'");
             // The small statements are large only by the stored rows, which LWW tables do not read.
             for (statement, is_divided, count) in [
                 (format!("UPDATE app.{mode} SET v = 'small'"), false, 700),
@@ -205,7 +210,8 @@ fn an_update_whose_copies_would_overflow_the_peer_queues_is_divided() -> Result<
     let mut client = cluster.nodes()[0].client()?;
     // The first statement has 7 MB. The second doubles that, and sends it four times.
     for assignment in [format!("v = '{}'", "v".repeat(7_000)), "n = 1".to_owned()] {
-        let update = format!("UPDATE app.t SET {assignment} WHERE p = 0 AND KEYS");
+        let update =
+            format!("UPDATE app.t USING CONTEXT null SET {assignment} WHERE p = 0 AND KEYS");
         client.run_at(&with_keys(&update, 1_000), Consistency::All)?;
     }
     ensure!(client.warnings().iter().any(|it| it.contains("not atomically")));

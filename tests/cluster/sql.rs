@@ -6,7 +6,8 @@
 //! `sql/language/*.cql` is a tour of CQL, and `sql/schemas/*.cql` are typical application schemas.
 //! These two groups run on all kinds of tables. Their results match Cassandra's, except as
 //! `DIFFERENCES.md` describes. After a change, or for a new script, `SQL_ANSWERS=write` writes the
-//! current results into them for review.
+//! current results into them for review. If a siblings table refuses one of their statements for
+//! lack of a context, it is repeated with `USING CONTEXT null`, so that its assignments are tested.
 
 mod script;
 
@@ -14,10 +15,11 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use harness::cluster::READY_LIMIT;
 use harness::cql::{blob_literal, simple_keyspace};
 use harness::{Client, Cluster, Node, Reply, commands, place, wait};
+use sql::{Attribute, BatchStatement, Literal, Statement, Using};
 
 use self::script::{Answer, Answers, Kind, Step, read, with_answers};
 
@@ -146,9 +148,36 @@ fn replies(cluster: &Cluster, script: &Path, steps: &[Step], kind: Kind) -> Resu
     client.run(&format!("{keyspace} AND conflict = '{}'", kind.name()))?;
     client.run(&format!("USE \"{name}\""))?;
     let mut names = BTreeMap::new();
-    let replies = steps.iter().map(|step| execute(&mut client, step, &mut names)).collect();
+    let reply_to = |step: &Step| match execute(&mut client, step, &mut names)? {
+        Reply::Refused(refusal) if refusal.message.starts_with(types::ROW_EXISTS) => {
+            client.query(&with_null_contexts(&step.statement)?)
+        }
+        reply => Ok(reply),
+    };
+    let replies = steps.iter().map(reply_to).collect();
     client.run(&format!("DROP KEYSPACE \"{name}\""))?;
     replies
+}
+
+/// Adds `USING CONTEXT null` to each UPDATE and each DELETE of columns.
+fn with_null_contexts(text: &str) -> Result<String> {
+    let add = |using: &mut Using| using.attributes.push(Attribute::Context(Literal::Null.into()));
+    let mut statement = sql::parse(text)?;
+    match &mut statement {
+        Statement::Update(update) => add(&mut update.using),
+        Statement::Delete(delete) => add(&mut delete.using),
+        Statement::Batch(batch) => {
+            for write in &mut batch.statements {
+                match write {
+                    BatchStatement::Update(update) => add(&mut update.using),
+                    BatchStatement::Delete(it) if !it.targets.is_empty() => add(&mut it.using),
+                    _ => {}
+                }
+            }
+        }
+        _ => bail!("only an UPDATE or a DELETE needs a context: {text}"),
+    }
+    Ok(statement.to_string())
 }
 
 #[test]

@@ -4,6 +4,9 @@
 //! a causal context removes the versions that a read at the same consistency level finds. A range
 //! delete removes each row with that row's own context, so it accepts no context from the client.
 //! A merge table behaves alike. In an LWW table, both write tombstones without reading.
+//!
+//! Stand-ins lack the rows that these reads must find, so they do not count for a DELETE without a
+//! context.
 
 use repair::version::{Change, RowEdit};
 use sql::Delete;
@@ -55,8 +58,8 @@ impl DeletePlan {
         if let Some(columns) = &columns {
             key = columns.key(key, condition.as_ref(), Verb::Delete)?;
         }
-        let target = WriteTarget::new(table, key, using, &delete.returning, markers)?;
-        Ok(Self { target: target.with_condition(condition, Verb::Delete)?, columns })
+        let target = WriteTarget::new(Verb::Delete, table, key, using, &delete.returning, markers)?;
+        Ok(Self { target: target.with_condition(condition)?, columns })
     }
 
     pub(super) fn change(

@@ -75,8 +75,8 @@ impl InsertPlan {
             KeyPlan::of_columns(&table, value_of)?
         };
         let using = UsingPlan::new(&insert.using, &table, Verb::Insert, markers)?;
-        let target = WriteTarget::new(table, key, using, &insert.returning, markers)?;
-        Ok(Self { target: target.with_condition(condition, Verb::Insert)?, columns, has_marker })
+        let target = WriteTarget::new(Verb::Insert, table, key, using, &insert.returning, markers)?;
+        Ok(Self { target: target.with_condition(condition)?, columns, has_marker })
     }
 
     pub(super) fn change(

@@ -12,6 +12,7 @@ use super::cell_edits::split;
 use super::changes::ChangesOp;
 use super::context::BindContext;
 use super::error::PlanError;
+use super::using::Verb;
 use super::write::WriteTarget;
 
 impl WriteTarget {
@@ -72,12 +73,11 @@ impl WriteTarget {
         // Increments commute, and a context names what it replaces.
         cells.origin = request.origin().filter(|_| reads_first);
         let write = Write {
+            is_strict: self.verb == Verb::Delete && context.is_none(),
             context: context.unwrap_or_default(),
-            spared: Vec::new(),
-            change: Change::Cells(Box::new(cells)),
             now: request.now_us,
-            write_time: request.write_time_us,
             limits: request.limits.siblings,
+            ..Write::blind(Change::Cells(Box::new(cells)), request.write_time_us)
         };
         changes.write(&self.table, key, write, reads_first)
     }

@@ -198,11 +198,9 @@ impl RemoveOp {
     fn removal(&self, context: VersionVector) -> Write {
         Write {
             context,
-            spared: Vec::new(),
-            change: self.change.clone(),
             now: self.now_us,
-            write_time: self.write_time_us,
             limits: self.limits,
+            ..Write::blind(self.change.clone(), self.write_time_us)
         }
     }
 }

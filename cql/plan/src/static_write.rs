@@ -5,10 +5,10 @@
 //! statement that writes only static columns addresses only the static row.
 //!
 //! In a siblings table, the static row is always written as an update, even by INSERT: the omitted
-//! columns are shared by all rows and must be preserved. A statement without a causal context
-//! supersedes no version. The exception is one that only clears values: it reads first, like a row
-//! DELETE. See [`ResultFormat`](crate::ResultFormat) for when a row's context covers the static
-//! columns.
+//! columns are shared by all rows and must be preserved. Without a causal context for the static
+//! row, an UPDATE or a DELETE is refused if it would change that row, and an INSERT adds a sibling.
+//! An INSERT that only clears static values reads first, like a row DELETE. See
+//! [`ResultFormat`](crate::ResultFormat) for when a row's context covers the static columns.
 
 use std::collections::BTreeMap;
 
@@ -122,7 +122,7 @@ fn write_versions(
     }
     for key in static_rows(target, values, request, changes)?.into_keys() {
         let context = context_of(target, &key, values, request)?;
-        let reads_first = takes_away && context.is_none();
+        let reads_first = takes_away && context.is_none() && target.verb == Verb::Insert;
         let change = Change::Update(changed.clone());
         target.change_row((key, change, context), reads_first, request, changes)?;
     }

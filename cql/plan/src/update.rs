@@ -3,6 +3,9 @@
 //! In a siblings table it writes a new version from the base version and the assigned columns. In
 //! other tables it writes the cells of those columns. An unset value leaves its column unchanged.
 //! If no change remains, nothing is written.
+//!
+//! Without a causal context, an UPDATE of a siblings table gets a [`Guard`](repair::version::Guard),
+//! so the stamping replica refuses it if it would change a live row.
 
 use std::collections::BTreeMap;
 
@@ -56,8 +59,8 @@ impl UpdatePlan {
         let assignments = SplitColumns::new(assignments);
         let key = KeyPlan::of_relations(&table, &update.relations, Verb::Update, markers)?;
         let key = assignments.key(key, condition.as_ref(), Verb::Update)?;
-        let target = WriteTarget::new(table, key, using, &update.returning, markers)?;
-        let target = target.with_condition(condition, Verb::Update)?;
+        let target = WriteTarget::new(Verb::Update, table, key, using, &update.returning, markers)?;
+        let target = target.with_condition(condition)?;
         Ok(Self { target, increments, assignments })
     }
 

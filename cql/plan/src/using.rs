@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use repair::version::{CausalContext, Expiry, IdempotencyKey, VersionVector};
 use schema::{Conflict, RowKey, Table};
-use sql::{Attribute, Term, Using};
+use sql::{Attribute, Literal, Term, TermKind, Using};
 use types::{Consistency, CqlType};
 
 use super::bind::{Bound, BoundValues, Expression, Markers};
@@ -52,6 +52,7 @@ pub(super) struct UsingPlan {
     expiry: ExpiryPlan,
     timestamp: Option<Expression>,
     context: Option<Expression>,
+    has_null_context: bool,
     idempotency_key: Option<Expression>,
     level: Option<Consistency>,
 }
@@ -90,6 +91,7 @@ impl UsingPlan {
                     return Err(PlanError::no_siblings("USING CONTEXT", table));
                 }
                 Attribute::Context(term) => {
+                    plan.has_null_context = term.kind == TermKind::Literal(Literal::Null);
                     plan.context = Some(markers.expression(term, "[context]", &CqlType::Blob)?);
                 }
                 Attribute::IdempotencyKey(_) if verb != Verb::Update => {
@@ -115,6 +117,11 @@ impl UsingPlan {
     /// Whether the statement has USING CONTEXT.
     pub(super) fn has_context(&self) -> bool {
         self.context.is_some()
+    }
+
+    /// Whether the statement has the literal `USING CONTEXT null`.
+    pub(super) fn has_null_context(&self) -> bool {
+        self.has_null_context
     }
 
     /// Whether the statement has USING IDEMPOTENCY KEY.

@@ -5,7 +5,7 @@ mod guard;
 use std::sync::Arc;
 
 use repair::cells::WriteStamp;
-use repair::version::{CausalContext, Change, Write};
+use repair::version::{CausalContext, Change, Guard, Write};
 use schema::{Conflict, RowKey, Table};
 use smallvec::{SmallVec, smallvec};
 use sql::Selection;
@@ -30,6 +30,7 @@ const SPARED_WARNING: &str = "the write does not replace the siblings that its r
 /// The parts of a write statement other than its column operations.
 #[derive(Debug, Clone)]
 pub(super) struct WriteTarget {
+    pub(super) verb: Verb,
     pub(super) table: Arc<Table>,
     pub(super) key: KeyPlan,
     pub(super) using: UsingPlan,
@@ -41,6 +42,7 @@ pub(super) struct WriteTarget {
 
 impl WriteTarget {
     pub(super) fn new(
+        verb: Verb,
         table: Arc<Table>,
         key: KeyPlan,
         using: UsingPlan,
@@ -57,7 +59,9 @@ impl WriteTarget {
         if returning.as_ref().is_some_and(|shown| shown.is_total()) {
             return Err(PlanError::unsupported("an aggregate after RETURNING"));
         }
-        let clauses = [("USING CONTEXT", using.has_context()), ("RETURNING", returning.is_some())];
+        // A context belongs to one row, but null is the empty context of every row.
+        let has_row_context = using.has_context() && !(using.has_null_context() && key.is_rows());
+        let clauses = [("USING CONTEXT", has_row_context), ("RETURNING", returning.is_some())];
         if let Some((clause, _)) = clauses.into_iter().find(|(_, is_there)| *is_there)
             && !key.is_row()
         {
@@ -65,17 +69,16 @@ impl WriteTarget {
         }
         let dropped = table.conflict.is_merge().then(|| table.dropped().map(|id| id.0).collect());
         let dropped = dropped.unwrap_or_default();
-        Ok(Self { table, key, using, condition: None, dropped, returning })
+        Ok(Self { verb, table, key, using, condition: None, dropped, returning })
     }
 
-    /// Sets the IF clause of a statement of the kind `verb`.
+    /// Sets the IF clause.
     pub(super) fn with_condition(
         self,
         condition: Option<ConditionPlan>,
-        verb: Verb,
     ) -> Result<Self, PlanError> {
         if condition.is_some() {
-            self.key.refuse_in(verb)?;
+            self.key.refuse_in(self.verb)?;
         }
         Ok(Self { condition, ..self })
     }
@@ -141,6 +144,9 @@ impl WriteTarget {
         request: &BindContext<'_>,
         changes: &mut ChangesOp,
     ) -> Result<(), PlanError> {
+        let is_strict = self.verb == Verb::Delete && context.is_none();
+        let is_guarded = self.verb != Verb::Insert && change != Change::Remove && context.is_none();
+        let guard = if is_guarded { self.guard(changes)? } else { Guard::Off };
         let CausalContext { vector, spared } = context.unwrap_or_default();
         if !spared.is_empty() {
             changes.budget().spend(size_of_val(spared.as_slice()))?;
@@ -153,8 +159,17 @@ impl WriteTarget {
             now: request.now_us,
             write_time: request.write_time_us,
             limits: request.limits.siblings,
+            guard,
+            is_strict,
         };
         changes.write(&self.table, key, write, reads_first)
+    }
+
+    /// Returns the guard of an UPDATE or a DELETE of columns that has no context.
+    fn guard(&self, changes: &ChangesOp) -> Result<Guard, PlanError> {
+        let dropped: Vec<u32> = self.table.dropped().map(|id| id.0).collect();
+        changes.budget().spend(size_of_val(dropped.as_slice()))?;
+        Ok(Guard::Changes { dropped })
     }
 
     /// Adds the cells for each target row of an LWW table.

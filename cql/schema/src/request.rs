@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use repair::changes::ChangePosition;
-use repair::version::{IdempotencyKey, VersionVector, Write};
+use repair::version::{Guard, IdempotencyKey, VersionVector, Write};
 use ring::Token;
 use types::Consistency;
 
@@ -54,6 +54,8 @@ pub struct RowRead {
     pub level: Consistency,
     /// The writes that the result must include, as a version vector.
     pub at_least: Option<VersionVector>,
+    /// Whether stand-ins do not count, even if the table has a sloppy quorum.
+    pub is_strict: bool,
 }
 
 /// A read of a key range, either within one CQL partition or across a token range.
@@ -73,6 +75,13 @@ pub struct RangeRead {
     pub level: Consistency,
 }
 
+impl RowRead {
+    /// Creates a read without a causal context, and with the table's kind of quorum.
+    pub fn new(table: Arc<Table>, key: RowKey, level: Consistency) -> Self {
+        Self { table, key, level, at_least: None, is_strict: false }
+    }
+}
+
 impl PartitionWrite {
     /// The number of changes in each part of a divided write.
     pub const PART_ROWS: usize = 100;
@@ -86,6 +95,32 @@ impl PartitionWrite {
     pub fn into_parts(self) -> Vec<Self> {
         let parts = self.changes.chunks(Self::PART_ROWS);
         parts.map(|part| Self::new(self.token, part.to_vec(), self.level)).collect()
+    }
+
+    /// Returns the changes of rows of siblings tables and merge tables.
+    pub fn versioned(&self) -> impl Iterator<Item = &Write> {
+        self.changes.iter().filter_map(|row| match &row.change {
+            ReplicaMutation::Versioned { write, .. } => Some(write),
+            ReplicaMutation::Cells { .. } => None,
+        })
+    }
+
+    /// Like [`Self::versioned`], for changing them.
+    pub fn versioned_mut(&mut self) -> impl Iterator<Item = &mut Write> {
+        self.changes.iter_mut().filter_map(|row| match &mut row.change {
+            ReplicaMutation::Versioned { write, .. } => Some(write),
+            ReplicaMutation::Cells { .. } => None,
+        })
+    }
+
+    /// Whether stand-ins do not count for the write.
+    pub fn is_strict(&self) -> bool {
+        self.versioned().any(|write| write.is_strict)
+    }
+
+    /// Whether the write is refused if one of its rows exists.
+    pub fn is_guarded(&self) -> bool {
+        self.versioned().any(|write| write.guard != Guard::Off)
     }
 
     /// Returns the table of each change.

@@ -155,7 +155,7 @@ pub enum Attribute {
     Expiry(Term),
     /// `TIMESTAMP n`: an integer or a marker.
     Timestamp(Term),
-    /// `CONTEXT c`: a blob or a marker.
+    /// `CONTEXT c`: a blob, `null` or a marker.
     Context(Term),
     /// `IDEMPOTENCY KEY k`: a blob or a marker.
     IdempotencyKey(Term),

@@ -38,3 +38,7 @@ pub use num_bigint::BigInt;
 pub use padding::with_all_fields;
 pub use user::UserType;
 pub use value::{Value, ValueError, validate};
+
+/// The first words of the error for an UPDATE without a causal context that would change a row of
+/// a siblings table. The drivers and the shell recognize it by them.
+pub const ROW_EXISTS: &str = "the row exists";

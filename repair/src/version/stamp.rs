@@ -19,6 +19,7 @@
 
 use types::ValueError;
 
+use super::guard::is_redundant;
 use super::stamp_cells::{CELLS_MAX, stamp_cells};
 use super::update::update;
 use super::{
@@ -31,7 +32,7 @@ use super::{
 pub struct Stamped {
     /// The row to store and to send, unless nothing changed.
     pub row: Siblings,
-    /// Whether the row changed. Only a removal can leave it unchanged.
+    /// Whether the row changed. A removal or a guarded UPDATE can leave it unchanged.
     pub changed: bool,
     /// The first dot that was minted, or `None` if the write had no effect.
     pub dot: Option<Dot>,
@@ -75,6 +76,9 @@ pub enum StampError {
     /// The write needs its [`Replaceable`](super::Replaceable) cells. Read them, then stamp again.
     #[error("another client has recently written the same cells")]
     Contested,
+    /// The write's [`Guard`](super::Guard) has refused it.
+    #[error("{}", types::ROW_EXISTS)]
+    RowExists,
     /// The versions that the context covers differ in columns that the statement does not set.
     #[error("the versions of the row differ in columns {columns:?}: set them, or write all of it")]
     BasesDiffer { columns: Vec<u32> },
@@ -153,6 +157,9 @@ pub fn stamp_after<E: EpochSource, R: ActorRule>(
     let known = local.map(Siblings::vector);
     if !write.spared.is_empty() && !before.vector().includes(&write.context) {
         return Err(StampError::MissingHistory);
+    }
+    if is_redundant(before, write, own)? {
+        return Ok(Stamped::unchanged(before.clone()));
     }
     match &write.change {
         Change::Insert { columns, marker } => {

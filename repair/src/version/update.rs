@@ -45,6 +45,15 @@ pub(super) fn update(
     Ok((marker, changed(columns, changes)?))
 }
 
+/// Returns the columns of one version after the changes.
+pub(super) fn updated(
+    base: &Version,
+    changes: &BTreeMap<u32, ColumnChange>,
+    now: i64,
+) -> Result<Columns, StampError> {
+    changed(kept(base, changes, now).collect(), changes)
+}
+
 /// The versions that the statement starts from.
 fn bases<'a>(row: &'a Siblings, write: &Write, own: &[Dot]) -> SmallVec<[&'a Version; 4]> {
     let is_seen = |dot| write.has_seen(dot) || own.contains(&dot);

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use types::CqlType;
 
-use super::{CellWrite, Columns, Dot, Expiry, VersionColumn, VersionVector};
+use super::{CellWrite, Columns, Dot, Expiry, Guard, VersionColumn, VersionVector};
 
 /// A write to one row, with everything that the replica needs to execute it.
 #[derive(Debug, Clone, PartialEq)]
@@ -24,14 +24,26 @@ pub struct Write {
     pub write_time: i64,
     /// The limits on the resulting siblings.
     pub limits: SiblingLimits,
+    /// Whether an UPDATE is refused instead of adding a sibling.
+    pub guard: Guard,
+    /// Whether stand-ins do not count for the write, nor for the read before it. That holds for a
+    /// DELETE without a context, which removes only what that read finds.
+    pub is_strict: bool,
 }
 
 impl Write {
     /// Returns a write without a context and with the default limits. Its `now` is 0.
     pub fn blind(change: Change, write_time: i64) -> Self {
-        let context = VersionVector::default();
-        let limits = SiblingLimits::default();
-        Self { context, spared: Vec::new(), change, now: 0, write_time, limits }
+        Self {
+            context: VersionVector::default(),
+            spared: Vec::new(),
+            change,
+            now: 0,
+            write_time,
+            limits: SiblingLimits::default(),
+            guard: Guard::Off,
+            is_strict: false,
+        }
     }
 
     /// Whether this is an UPDATE of a siblings table without a context. It copies the other columns

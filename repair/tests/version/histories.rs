@@ -161,11 +161,8 @@ impl World {
         assert_eq!(living(&context), self.oracle.living(&past));
         let write = Write {
             context: context.vector().clone(),
-            spared: Vec::new(),
-            change: change(kind, self.oracle.pasts.len()),
-            now: 0,
-            write_time: 0,
             limits: SiblingLimits { warn: usize::MAX, max: usize::MAX, bytes_max: usize::MAX },
+            ..Write::blind(change(kind, self.oracle.pasts.len()), 0)
         };
         let place = &mut self.places[at];
         let lacks = !past.is_subset(&self.oracle.seen[at]);

@@ -158,11 +158,8 @@ impl<'p, P: Place> Network<'p, P> {
         let first = takers.iter().copied().find(|&place| place < REPLICAS).unwrap_or(takers[0]);
         let write = Write {
             context: read.vector().clone(),
-            spared: Vec::new(),
-            change: if is_removal { Change::Remove } else { insert(number) },
-            now: 0,
-            write_time: 0,
             limits: SiblingLimits { warn: usize::MAX, max: usize::MAX, bytes_max: usize::MAX },
+            ..Write::blind(if is_removal { Change::Remove } else { insert(number) }, 0)
         };
         self.remember(first);
         let row = self.places[first].stamp(write);

@@ -4,7 +4,9 @@
 //! that it cannot read. So each node announces its features by gossip, and code that would send or
 //! store something new first calls [`Cluster::supports`].
 //!
-//! To add a feature, add a variant to [`Feature`] with a new gossip key.
+//! A release adds one variant to [`Feature`], which covers everything that is new in it.
+
+use std::collections::BTreeMap;
 
 use ring::HostId;
 
@@ -39,6 +41,8 @@ const ANNOUNCED: &str = "1";
 pub enum Feature {
     /// Forwarded writes that the sender divides if they are refused for their size.
     DivisibleWrites,
+    /// Everything that release 0.1.8 adds.
+    Release018,
 }
 
 /// The features of one node.
@@ -47,11 +51,12 @@ pub struct Features(u64);
 
 impl Feature {
     /// The features of this release.
-    pub const ALL: [Self; 1] = [Self::DivisibleWrites];
+    pub const ALL: [Self; 2] = [Self::Release018, Self::DivisibleWrites];
 
-    /// The gossip entries that this release announces.
+    /// The gossip entries that this release announces. The features come first, because a node
+    /// is live as soon as its first entry has arrived.
     pub fn gossip_entries() -> impl Iterator<Item = (&'static str, &'static str)> {
-        let keys = BASE_KEYS.into_iter().chain(Self::ALL.map(Self::gossip_key));
+        let keys = Self::ALL.map(Self::gossip_key).into_iter().chain(BASE_KEYS);
         keys.map(|key| (key, ANNOUNCED))
     }
 
@@ -59,6 +64,7 @@ impl Feature {
     fn gossip_key(self) -> &'static str {
         match self {
             Self::DivisibleWrites => "divisible",
+            Self::Release018 => "0.1.8",
         }
     }
 }
@@ -85,34 +91,70 @@ impl FromIterator<Feature> for Features {
 impl Cluster {
     /// Records what a node has announced. This replaces what it announced before a restart.
     pub fn note_features(&self, host: HostId, features: Features) {
-        let mut known = self.features.lock();
-        if known.len() < TRACKED_MAX || known.contains_key(&host) {
-            known.insert(host, features);
+        if self.features.load().get(&host) == Some(&features) {
+            return;
         }
+        self.features.rcu(|known| {
+            let others = known.iter().filter(|(other, _)| **other != host).take(TRACKED_MAX);
+            let others = others.map(|(other, features)| (*other, *features));
+            others.chain([(host, features)]).collect::<BTreeMap<_, _>>()
+        });
     }
 
     /// Whether a node is known to support a feature. That takes until its gossip has arrived.
     pub fn supports(&self, host: HostId, feature: Feature) -> bool {
-        host == self.me || self.features.lock().get(&host).is_some_and(|it| it.contains(feature))
+        host == self.me || self.features.load().get(&host).is_some_and(|it| it.contains(feature))
+    }
+
+    /// Whether a member is known to lack a feature.
+    ///
+    /// A member that has been down since this node started does not count. Otherwise a restart
+    /// during an outage would turn off a rule that all members have. So this must not decide what
+    /// is stored.
+    pub fn any_member_lacks(&self, feature: Feature) -> bool {
+        let is_member = |host| self.snapshot().is_some_and(|now| now.member(host).is_some());
+        let known = self.features.load();
+        known.iter().any(|(host, features)| !features.contains(feature) && is_member(*host))
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use schema::Snapshot;
     use schema::testing::member;
 
     use super::*;
+    use crate::fixture::metadata_of;
+
+    /// Reads a gossip state that has these keys.
+    fn announced(keys: &[&str]) -> Features {
+        Features::from_gossip(|key| keys.contains(&key).then_some(ANNOUNCED))
+    }
 
     #[test]
     fn a_feature_is_supported_from_an_upgrade_until_a_downgrade() {
         let cluster = Cluster::new(member(1).host);
+        cluster.install(Snapshot::new(metadata_of(&[member(1), member(2)], &[])).unwrap());
         let peer = member(2).host;
-        assert!(!cluster.supports(peer, Feature::DivisibleWrites));
-        let old = BASE_KEYS.len();
-        for (entries, is_supported) in [(old, false), (usize::MAX, true), (old, false)] {
-            let find = |key: &str| Feature::gossip_entries().take(entries).find(|it| it.0 == key);
-            cluster.note_features(peer, Features::from_gossip(|key| Some(find(key)?.1)));
-            assert_eq!(cluster.supports(peer, Feature::DivisibleWrites), is_supported);
+        let current: Vec<_> = Feature::gossip_entries().map(|(key, _)| key).collect();
+        for feature in Feature::ALL {
+            assert!(!cluster.supports(peer, feature) && !cluster.any_member_lacks(feature));
         }
+        for (keys, is_supported) in [(&BASE_KEYS[..], false), (&current, true), (&BASE_KEYS, false)]
+        {
+            cluster.note_features(peer, announced(keys));
+            for feature in Feature::ALL {
+                assert_eq!(cluster.supports(peer, feature), is_supported);
+                assert_eq!(cluster.any_member_lacks(feature), !is_supported);
+            }
+        }
+    }
+
+    #[test]
+    fn a_node_that_is_no_member_does_not_count() {
+        let cluster = Cluster::new(member(1).host);
+        cluster.install(Snapshot::new(metadata_of(&[member(1)], &[])).unwrap());
+        cluster.note_features(member(2).host, announced(&BASE_KEYS));
+        assert!(!cluster.any_member_lacks(Feature::Release018));
     }
 }

@@ -104,6 +104,9 @@ pub enum RowError {
     /// A row of a merge table would have too many cells.
     #[error("{}", StampError::TooManyCells { cells: *cells })]
     TooManyCells { cells: usize },
+    /// An UPDATE without a context would change a live row of a siblings table.
+    #[error("{}", StampError::RowExists)]
+    RowExists,
 }
 
 impl RowError {
@@ -112,6 +115,7 @@ impl RowError {
     pub fn of(error: &StampError) -> Option<Self> {
         Some(match error {
             StampError::MissingHistory | StampError::Contested => return None,
+            StampError::RowExists => Self::RowExists,
             StampError::BasesDiffer { columns } => Self::BasesDiffer { columns: columns.clone() },
             StampError::TooManySiblings { siblings } => {
                 Self::TooManySiblings { siblings: *siblings }

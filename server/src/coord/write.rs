@@ -1,7 +1,8 @@
 //! The state machine of one write to one CQL partition. It performs no I/O.
 //!
 //! ```text
-//! [base]  an UPDATE without a context reads the row; it continues with a warning if that fails
+//! [base]  an UPDATE without a context reads the row, so that the stamp can tell whether it exists
+//!         if that fails, the write may add a sibling, and gets a warning
 //! [read]  a DELETE without a context first reads at its level; the result becomes its context
 //!         so do most writes to a merge table; the result is merged before the stamp
 //! [wait]  if the rows that were read are large, the write waits for memory
@@ -34,7 +35,7 @@ mod relay_paths;
 pub(super) mod staleness;
 
 use bytes::Bytes;
-use repair::version::{Siblings, StampError, Stamped, WriteWarning, WriteWarnings};
+use repair::version::{Siblings, StampError, Stamped, WriteWarnings};
 use ring::HostId;
 use smallvec::{SmallVec, smallvec};
 
@@ -138,8 +139,8 @@ pub enum WriteStep {
         /// The estimated size of the rows.
         bytes: usize,
     },
-    /// Add a warning to the answer.
-    Warn(WriteWarning),
+    /// Let the write add siblings, and warn the client, because the base read has failed.
+    RemoveGuards,
     /// Stamp the write on this node.
     Stamp {
         /// The replicas that are known to be down. Hints for them are stored with the rows.
@@ -223,7 +224,7 @@ impl WriteOp {
         match outcome {
             Ok(()) => smallvec![next],
             Err(ReadError::OverLimit { .. }) => self.refuse(WriteError::TooLarge),
-            Err(_) => smallvec![WriteStep::Warn(WriteWarning::IncompleteRead), next],
+            Err(_) => smallvec![WriteStep::RemoveGuards, next],
         }
     }
 

@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use plan::Prepared;
 use ring::Unavailable;
-use schema::{ChangeError, RowKey, Table};
-use types::Consistency;
+use schema::{ChangeError, ColumnKind, RowKey, Table};
+use types::{Consistency, ROW_EXISTS};
 use wire::{ErrorKind, ErrorReply, FailureReason, WriteType};
 
 use super::Front;
@@ -56,6 +56,7 @@ pub(super) fn of_write(error: &WriteError, table: &Table, progress: Progress) ->
     let text = match error {
         WriteError::Invalid(refused) if may_read => of_row(refused, table),
         WriteError::Invalid(refused) => of_withheld_row(refused, table),
+        WriteError::TooLarge => format!("{error}: name fewer rows in each statement"),
         error => error.to_string(),
     };
     let kind = match *error {
@@ -89,6 +90,10 @@ pub(super) fn of_write(error: &WriteError, table: &Table, progress: Progress) ->
     };
     let progress = match partitions {
         0 | 1 => String::new(),
+        _ if *error == WriteError::Invalid(RowError::RowExists) => format!(
+            "; this CQL partition is unchanged, but other partitions may be written ({done} of \
+             {partitions} are)"
+        ),
         _ => format!(" ({done} of {partitions} partitions are written)"),
     };
     ErrorReply::new(kind, format!("{text}{progress}"))
@@ -139,7 +144,9 @@ pub(super) fn of_unreadable_row() -> ErrorReply {
 /// Returns the reply to a write of several tables that has failed after a TRUNCATE had caused another
 /// attempt. The first attempt may have changed the other tables.
 pub(super) fn of_repeated_write(error: ErrorReply, consistency: Consistency) -> ErrorReply {
-    if !matches!(error.kind, ErrorKind::Overloaded | ErrorKind::Unavailable { .. }) {
+    let is_passing = matches!(error.kind, ErrorKind::Overloaded | ErrorKind::Unavailable { .. });
+    // The row that exists may be the one that the first attempt has written.
+    if !is_passing && !error.message.starts_with(ROW_EXISTS) {
         return error;
     }
     let write_type = WriteType::UnloggedBatch;
@@ -257,6 +264,7 @@ fn of_row(refused: &RowError, table: &Table) -> String {
                 names.join(", ")
             )
         }
+        RowError::RowExists => of_existing_row(table),
         RowError::Set { column } => {
             format!("cannot add these elements to column {}", name(*column))
         }
@@ -265,6 +273,17 @@ fn of_row(refused: &RowError, table: &Table) -> String {
         }
         refused => refused.to_string(),
     }
+}
+
+/// The message for an UPDATE or a DELETE of columns that a guard has refused.
+fn of_existing_row(table: &Table) -> String {
+    let has_static = table.columns.iter().any(|column| column.kind == ColumnKind::Static);
+    let columns = if has_static { " and the columns to change, static ones too" } else { "" };
+    format!(
+        "{ROW_EXISTS}, and without its context a siblings table would keep the old values beside \
+         the new ones: read context(){columns}, then write USING CONTEXT; or use a table WITH \
+         conflict = 'merge' (docs/how-to/change-conflict-mode.md)"
+    )
 }
 
 /// Like [`of_row`], for a client without SELECT. It omits what depends on the stored values. The
@@ -281,6 +300,7 @@ fn of_withheld_row(refused: &RowError, table: &Table) -> String {
         }
         RowError::TooManySiblings { .. }
         | RowError::TooManyValues { .. }
+        | RowError::RowExists
         | RowError::Set { .. }
         | RowError::Counter
         | RowError::CounterRange { .. }

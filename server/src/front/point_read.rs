@@ -101,7 +101,7 @@ impl Front {
         }
         let ReadRowPlan { table, key, level, at_least, mut answer } = plan;
         let with_context = at_least.is_some().then(|| Arc::clone(&table));
-        let read = RowRead { table, key: key.clone(), level, at_least };
+        let read = RowRead { at_least, ..RowRead::new(table, key.clone(), level) };
         let found = match first_round.map(|it| *it) {
             Some(FirstRound { row, digest_request }) => {
                 coordinator.continue_read(read, row, digest_request).await

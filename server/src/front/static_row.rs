@@ -28,7 +28,7 @@ pub(super) async fn read_with_static_row(
         return coordinator.read_row(read).await;
     };
     let at_least = answer.static_seen().cloned();
-    let beside = RowRead { table: Arc::clone(&read.table), key, level: read.level, at_least };
+    let beside = RowRead { at_least, ..RowRead::new(Arc::clone(&read.table), key, read.level) };
     if let Some([static_row, row]) = Box::pin(read_together(&beside, &read, coordinator)).await? {
         coordinator.note_merged(&row);
         answer.set_static_row(Some(static_row));
@@ -138,7 +138,7 @@ impl Returning {
             return row.map(RowCopy::Siblings).ok_or_else(errors::of_unreadable_row);
         }
         let (table, key, level) = (Arc::clone(&self.table), key.clone(), self.level);
-        let read = RowRead { table, key, level, at_least: None };
+        let read = RowRead::new(table, key, level);
         let found = coordinator.read_row(read).await;
         found.map(|found| found.row).map_err(|error| errors::of_read(&error))
     }

@@ -17,7 +17,7 @@ use std::time::Duration;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use plan::{Changes, ChangesRead, PlanError, ResultFormat, WritePlan};
-use repair::version::Change;
+use repair::version::{Change, ColumnChange, Guard};
 use schema::{Order, PartitionWrite, RangeRead, ReplicaMutation, RowCopy, RowKey, RowRead, Table};
 use types::Consistency;
 use wire::{ErrorKind, ErrorReply};
@@ -26,6 +26,7 @@ use super::request::{Done, InFlightRequest, Outcome};
 use super::running::cancelled;
 use super::static_row::Returning;
 use super::{Front, errors};
+use crate::cluster::Feature;
 use crate::coord::{
     Coordinator, ROWS_AT_ONCE, RangeDeleter, RowError, WriteError, WriteResult, WrittenRow,
 };
@@ -79,8 +80,12 @@ impl Front {
         let level = changes.level();
         let Changes { mut writes, warnings, is_logged } = changes.finish();
         let has_counters = writes.iter().any(PartitionWrite::has_counters);
-        if has_counters && !may_read {
-            Self::skip_range_checks(&mut writes);
+        if !may_read {
+            Self::hide_stored_values(&mut writes);
+        }
+        let is_checked = writes.iter().any(|write| write.is_guarded() || write.is_strict());
+        if is_checked && self.parts.cluster.any_member_lacks(Feature::Release018) {
+            Self::remove_checks(&mut writes);
         }
         let rows: usize = writes.iter().map(|write| write.changes.len()).sum();
         self.counters.writes.add(rows as u64);
@@ -102,14 +107,28 @@ impl Front {
         }
     }
 
-    /// Lets increments exceed the range of `bigint`. A client could otherwise find a counter's
-    /// value by bisection, from which increments are refused.
-    fn skip_range_checks(writes: &mut [PartitionWrite]) {
-        for row in writes.iter_mut().flat_map(|write| &mut write.changes) {
-            if let ReplicaMutation::Versioned { write, .. } = &mut row.change
-                && let Change::Cells(cells) = &mut write.change
-            {
+    /// Makes refusals independent of the stored values, which a client could otherwise guess one by
+    /// one. Increments may then exceed the range of `bigint`.
+    fn hide_stored_values(writes: &mut [PartitionWrite]) {
+        for write in writes.iter_mut().flat_map(PartitionWrite::versioned_mut) {
+            if let Change::Cells(cells) = &mut write.change {
                 cells.skip_range_checks();
+            } else if write.guard != Guard::Off {
+                write.guard = Guard::Rows;
+            }
+        }
+    }
+
+    /// Turns guarded and strict writes into those of 0.1.7, whose nodes cannot execute them.
+    fn remove_checks(writes: &mut [PartitionWrite]) {
+        for row in writes.iter_mut().flat_map(|write| &mut write.changes) {
+            let ReplicaMutation::Versioned { key, write } = &mut row.change else { continue };
+            let was_guarded = std::mem::take(&mut write.guard) != Guard::Off;
+            write.is_strict = false;
+            // In 0.1.7, a statement that only clears static columns replaces what it finds.
+            if let Change::Update(changes) = &write.change {
+                let only_clears = changes.values().all(|change| *change == ColumnChange::Clear);
+                row.reads_first |= was_guarded && key.is_static() && only_clears;
             }
         }
     }
@@ -143,11 +162,11 @@ impl Front {
         let pauses = &request.context.client.pauses;
         let until = self.parts.clock.now() + STEPS_TIME_MAX;
         let (mut next, mut steps) = (Some(first), WriteResult::default());
-        let (mut slice, mut stood_in) = (TimeSlice::new(self.parts.clock.now()), None);
+        let mut slice = TimeSlice::new(self.parts.clock.now());
         let mut ranges = RangeDeleter::new(coordinator);
         while let Some(read) = next {
             slice.pause(self.parts.clock.as_ref()).await;
-            stood_in = read_for(read, &mut plan, &mut ranges, coordinator).await?.or(stood_in);
+            read_for(read, &mut plan, &mut ranges, coordinator).await?;
             // Each step has its own deadline, so the read may have found much later writes.
             if pauses.was_paused() {
                 return Err(errors::of_pause(plan.changes.level()));
@@ -176,7 +195,7 @@ impl Front {
         let mut done = self.ready_writes(plan).execute(pauses, coordinator).await?;
         done.write_warnings.insert(steps.warnings);
         done.write_warnings.insert(Box::pin(ranges.sweep()).await);
-        let warning = steps.ack_count.warning(&steps.stand_ins).or(stood_in);
+        let warning = steps.ack_count.warning(&steps.stand_ins);
         done.warnings.extend(warning.filter(|it| !done.warnings.contains(it)));
         Ok(done)
     }
@@ -267,21 +286,20 @@ pub(super) fn paused() -> ErrorReply {
     ErrorReply::new(ErrorKind::Overloaded, WriteError::Paused.to_string())
 }
 
-/// Executes a read that the statements need before they can write. Returns a warning if a range was
-/// read from stand-ins.
+/// Executes a read that the statements need before they can write.
 async fn read_for(
     read: ChangesRead,
     WritePlan { changes, may_read, .. }: &mut WritePlan,
     ranges: &mut RangeDeleter<'_>,
     coordinator: &Coordinator,
-) -> Result<Option<String>, ErrorReply> {
+) -> Result<(), ErrorReply> {
     let level = changes.level();
     match read {
         ChangesRead::Row { table, key } => {
-            let read = RowRead { table, key, level, at_least: None };
+            let read = RowRead::new(table, key, level);
             let row = coordinator.read_row(read).await;
             match changes.on_row(&row.map_err(|error| errors::of_read(&error))?.row) {
-                Ok(()) => Ok(None),
+                Ok(()) => Ok(()),
                 Err(PlanError::ListIndex { index, .. }) if !*may_read => {
                     Err(ErrorReply::new(ErrorKind::Invalid, errors::of_withheld_list(index)))
                 }
@@ -302,9 +320,8 @@ async fn read_for(
                 Box::pin(ranges.read_ahead(&read, unread)).await;
             }
             let page = ranges.read(read, sweep).await;
-            let (page, warning) = page.map_err(|error| errors::of_read(&error))?;
-            changes.on_rows(page.rows, page.resume_after)?;
-            Ok(warning)
+            let page = page.map_err(|error| errors::of_read(&error))?;
+            Ok(changes.on_rows(page.rows, page.resume_after)?)
         }
     }
 }
@@ -320,7 +337,8 @@ async fn write_all(
     let write = |write: PartitionWrite| async {
         let (level, table) = (write.level, Arc::clone(&write.changes[0].table));
         let rows = write.changes.len();
-        let copy = write.is_divisible.then(|| write.clone());
+        // A guard must refuse all rows of a CQL partition or none, so such a write stays whole.
+        let copy = (write.is_divisible && !write.is_guarded()).then(|| write.clone());
         // Each partition has its own deadline.
         let outcome = if pauses.was_paused() {
             Err(WriteError::Paused)

@@ -14,10 +14,10 @@ use tokio::io::AsyncWriteExt;
 use super::{Body, Handshake, Head, Hello, codec, encode};
 use crate::network::Writer;
 
-/// The first byte of the body of this node's `Hello`: its release, 7 for 0.1.7. The second byte is
+/// The first byte of the body of this node's `Hello`: its release, 8 for 0.1.8. The second byte is
 /// 1 if the node exchanges [places](super::places).
 /// Its [site](super::compression) follows, if it reads compressed frames.
-const RELEASE: u8 = 7;
+const RELEASE: u8 = 8;
 
 /// The oldest release that this one works with.
 const PREVIOUS: u8 = 6;

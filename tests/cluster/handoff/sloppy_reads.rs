@@ -73,8 +73,7 @@ fn a_cart_stays_writable_without_its_replicas_and_loses_no_item() -> Result<()> 
     client.run("INSERT INTO app.lines (k, c) VALUES (1, 2)")?;
     ensure!(lines(&mut client)? == ["2"]);
     ensure!(client.warnings().concat().starts_with("0 replicas, 2 stand-ins: "));
-    client.run("DELETE FROM app.lines WHERE k = 1 AND c > 2")?;
-    ensure!(client.warnings().concat().starts_with("0 replicas, 2 stand-ins: "));
+    ensure!(client.refusal("DELETE FROM app.lines WHERE k = 1 AND c > 0")?.code == UNAVAILABLE);
     ensure!(client.refusal("SELECT * FROM app.lines")?.code == UNAVAILABLE);
 
     cluster.rejoin_all()?;

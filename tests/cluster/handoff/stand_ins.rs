@@ -3,6 +3,7 @@
 
 use anyhow::{Context as _, Result, ensure};
 use harness::cluster::settle_at;
+use harness::cql::blob_literal;
 use harness::cql::code::UNAVAILABLE;
 use harness::{Client, Cluster, Consistency, admin};
 
@@ -133,6 +134,43 @@ fn with_all_replicas_down_stand_ins_take_the_row_and_any_works_on_every_table() 
     let read = values(&mut client, "flock", 1, Consistency::All)?;
     ensure!(read == ["one", "two"], "{read:?}");
     ensure!(values(&mut client, "latest", 1, Consistency::All)? == ["any"]);
+    cluster.finish()
+}
+
+#[test]
+fn stand_ins_count_for_a_delete_only_if_it_has_a_context() -> Result<()> {
+    let merged = "CREATE TABLE app.merged (k int PRIMARY KEY, v text) WITH conflict = 'merge' \
+                  AND sloppy_quorum = true";
+    let mut cluster = cluster("stand-in-delete", NODES, &[], &[TABLES[0], merged])?;
+    let owners = replicas(&cluster, 1)?;
+    let mut client = outsider(&cluster, &owners)?;
+    let mut contexts = Vec::new();
+    for table in ["flock", "merged"] {
+        insert(&mut client, table, 1, "private", Consistency::All)?;
+        let read = client.rows(&format!("SELECT context() AS c FROM app.{table} WHERE k = 1"))?;
+        contexts.push((table, blob_literal(read.bytes(0, "c")?)));
+    }
+    cluster.node(owners[1]).kill()?;
+    cluster.take_down(owners[2])?;
+    for (table, context) in &contexts {
+        for columns in ["", "v"] {
+            let delete = format!("DELETE {columns} FROM app.{table} WHERE k = 1");
+            let refused = client.refusal_at(&delete, Consistency::Quorum)?;
+            ensure!((refused.code, refused.counts) == (UNAVAILABLE, Some((2, 1))), "{refused:?}");
+        }
+        client.run(&format!("DELETE FROM app.{table} USING CONTEXT {context} WHERE k = 1"))?;
+        expect_stand_ins(&client, "1 replica", 1)?;
+        client.run_at(&format!("DELETE FROM app.{table} WHERE k = 1"), Consistency::One)?;
+    }
+    cluster.take_down(owners[0])?;
+    for level in [Consistency::Any, Consistency::One, Consistency::Quorum] {
+        let refused = client.refusal_at("DELETE FROM app.flock WHERE k = 1", level)?;
+        ensure!(refused.code == UNAVAILABLE, "{refused:?}");
+    }
+    cluster.rejoin_all()?;
+    for (table, _) in contexts {
+        ensure!(values(&mut client, table, 1, Consistency::All)?.is_empty());
+    }
     cluster.finish()
 }
 

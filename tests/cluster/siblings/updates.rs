@@ -1,4 +1,6 @@
 //! UPDATE creates a new version from a base version and the columns that it sets.
+//!
+//! `sql/replicated/updates_without_context.cql` has the statements that are refused.
 
 use std::time::Duration;
 
@@ -53,11 +55,39 @@ fn an_update_without_a_context_revives_no_deleted_column() -> Result<()> {
         let select = format!("SELECT old, v FROM app.t WHERE k = {k}");
         assert_eq!(client.rows_at(&select, All)?.shown()?, ["null | 1"], "{update}");
     }
+    cluster.finish()
+}
+
+#[test]
+fn an_update_adds_a_sibling_only_if_most_replicas_miss_its_read() -> Result<()> {
+    let mut cluster = Cluster::builder("update-paused").shipped_timeouts().start_app(TABLE)?;
+    let mut client = cluster.node(2).client()?;
+    client.run_at("INSERT INTO app.t (k, v) VALUES (1, 'old')", All)?;
+    let update = "UPDATE app.t SET v = 'new' WHERE k = 1";
     cluster.node(0).pause()?;
-    stale.run_at(&set(0), One)?;
+    let refusal = client.refusal_at(update, One)?;
+    assert!(refusal.message.starts_with("the row exists"), "{refusal:?}");
+    cluster.node(1).pause()?;
+    client.run_at(update, One)?;
+    assert!(client.warnings().iter().any(|it| it.contains("did not respond to the read")));
     cluster.node(0).resume()?;
-    assert!(stale.warnings().iter().any(|it| it.contains("did not respond to the read")));
-    let versions = stale.rows_at("SELECT v FROM app.t WHERE k = 0", All)?.count();
-    assert_eq!(versions, 2, "the UPDATE replaces nothing");
+    cluster.node(1).resume()?;
+    cluster.wait_alive()?;
+    assert_eq!(client.rows_at("SELECT v FROM app.t", All)?.shown()?, ["new", "old"]);
+    cluster.finish()
+}
+
+#[test]
+fn a_restart_while_a_member_is_down_keeps_the_refusal() -> Result<()> {
+    let mut cluster = Cluster::builder("update-restart").start_app(TABLE)?;
+    cluster.node(0).client()?.run_at("INSERT INTO app.t (k, v) VALUES (1, 'old')", All)?;
+    for node in 0..3 {
+        cluster.node(node).stop()?;
+    }
+    cluster.node(0).start()?;
+    cluster.bring_up(1)?;
+    cluster.wait_alive()?;
+    let refusal = cluster.node(1).client()?.refusal("UPDATE app.t SET v = 'new' WHERE k = 1")?;
+    assert!(refusal.message.starts_with("the row exists"), "{refusal:?}");
     cluster.finish()
 }

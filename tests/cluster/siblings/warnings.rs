@@ -1,4 +1,4 @@
-//! A client that sends no contexts is warned if siblings keep a removed value.
+//! A client that sends an empty context is warned if siblings keep a removed value.
 
 use anyhow::Result;
 use harness::{Client, Cluster};
@@ -15,9 +15,9 @@ fn a_removal_that_lacks_a_context_warns_if_the_row_exists() -> Result<()> {
     ])?;
     let [mut client, _, _] = cluster.clients()?;
     for (table, removal) in [
-        ("plain", "UPDATE app.plain SET v = null WHERE k = 1 AND c = 1"),
-        ("plain", "DELETE v FROM app.plain WHERE k = 1 AND c = 1"),
-        ("dense", "DELETE v FROM app.dense WHERE k = 1 AND c = 1"),
+        ("plain", "UPDATE app.plain USING CONTEXT null SET v = null WHERE k = 1 AND c = 1"),
+        ("plain", "DELETE v FROM app.plain USING CONTEXT null WHERE k = 1 AND c = 1"),
+        ("dense", "DELETE v FROM app.dense USING CONTEXT null WHERE k = 1 AND c = 1"),
         ("dense", "INSERT INTO app.dense (k, c, v) VALUES (1, 1, null)"),
     ] {
         client.run(removal)?;

@@ -124,6 +124,9 @@ impl Table {
             [row] => format!("= {row}"),
             _ => format!("IN ({})", rows.join(", ")),
         };
+        // Without a context, a siblings table would refuse to change a row.
+        let is_blind = using.is_empty() && self.mode == "siblings";
+        let using = if is_blind { "USING CONTEXT null" } else { using };
         format!(
             "UPDATE app.{} {using} SET v = {value}, g = {}, pad = '{}', extra = {value} \
              WHERE p = {} AND c {rows}",

@@ -69,7 +69,8 @@ static KINDS: &[Kind] = &[
         format!("UPDATE app.merged SET marks = marks + {{'{number}'}} WHERE k = {key}")
     }),
     write("siblings", 900, Effect::Overwritten, |number, rng| {
-        format!("UPDATE app.siblings SET c = {number} WHERE k = {}", rng.below(LARGE_ROWS))
+        let key = rng.below(LARGE_ROWS);
+        format!("UPDATE app.siblings USING CONTEXT null SET c = {number} WHERE k = {key}")
     }),
     write("elements", 200, Effect::Marks("SELECT marks FROM app.elements"), |number, _| {
         format!("UPDATE app.elements SET marks = marks + {{'{number}'}} WHERE k = 0")

@@ -25,6 +25,7 @@ fn every_kind_of_request_works_beside_the_previous_release() -> Result<()> {
         "CREATE TABLE app.turns (k int PRIMARY KEY, v int) WITH conflict = 'merge'",
         "CREATE INDEX ON app.turns (v)",
         "CREATE TABLE app.logged (k int PRIMARY KEY) WITH cdc = true",
+        "CREATE TABLE app.shared (k int, c int, s int STATIC, v int, PRIMARY KEY (k, c))",
         QUEUE,
     ];
     cluster.define_app(3, &tables)?;
@@ -44,6 +45,7 @@ fn every_kind_of_request_works_beside_the_previous_release() -> Result<()> {
         show_the_releases(&cluster, upgraded)?;
         take_turns(&cluster, 3 * upgraded)?;
         follow_changes(&cluster)?;
+        update_without_a_context(&cluster, upgraded == 2)?;
     }
     cluster.finish()
 }
@@ -160,6 +162,28 @@ fn take_turns(cluster: &Cluster, turns: usize) -> Result<()> {
         assert_eq!(client.rows(&update)?.shown()?, ["true"]);
         let search = format!("SELECT k FROM app.turns WHERE v = {turn}");
         assert_eq!(client.rows(&search)?.shown()?, ["0"]);
+    }
+    Ok(())
+}
+
+/// Checks that every node refuses to change a live row once all are upgraded, and none before.
+fn update_without_a_context(cluster: &Cluster, are_all_upgraded: bool) -> Result<()> {
+    for node in cluster.nodes() {
+        let mut client = node.client()?;
+        client.run("DELETE FROM app.shared WHERE k = 0")?;
+        client.run("INSERT INTO app.shared (k, c, s, v) VALUES (0, 0, 1, 1)")?;
+        for statement in [
+            "UPDATE app.shared SET v = 2 WHERE k = 0 AND c = 0",
+            "DELETE s FROM app.shared WHERE k = 0",
+        ] {
+            if are_all_upgraded {
+                ensure!(client.refusal(statement)?.message.starts_with("the row exists"));
+            } else {
+                client.run(statement)?;
+            }
+        }
+        let expected: &[_] = if are_all_upgraded { &["1 | 1"] } else { &["null | 2", "null | 1"] };
+        assert_eq!(client.rows("SELECT s, v FROM app.shared")?.shown()?, expected);
     }
     Ok(())
 }

@@ -50,6 +50,7 @@
 //! Those from 8 000 001 pause a replica, or make it stale; see [`StaleStamp`].
 //! Those from 9 000 001 run [`Scenario::SickDisk`].
 //! Those from 10 000 001 run [`Scenario::WriteClock`].
+//! Those from 11 000 001 run [`Scenario::WithoutContext`].
 
 use std::time::Duration;
 
@@ -61,7 +62,7 @@ use crate::host::NODES;
 use crate::indexed::{FIRST_VIEW_SEED, IndexFocus};
 use crate::scenarios::{
     ConditionalScenario, ExpiryFocus, PURGE_AGE, ROLLBACK_PURGE_AGE, RollbackFocus, Scenario,
-    StaleStamp, TwinFocus,
+    StaleStamp, TwinFocus, WITHOUT_CONTEXT_SEEDS,
 };
 use crate::tables::Table;
 
@@ -130,6 +131,9 @@ impl Plan {
         }
         if (10_000_001..=11_000_000).contains(&seed) {
             return Self::Scenario(Scenario::WriteClock);
+        }
+        if WITHOUT_CONTEXT_SEEDS.contains(&seed) {
+            return Self::Scenario(Scenario::WithoutContext);
         }
         if let Some(focus) = IndexFocus::of(seed).filter(|_| seed >= FIRST_VIEW_SEED) {
             return Self::Indexed(focus);
@@ -286,6 +290,7 @@ impl Plan {
                 | Scenario::UnseenWrites
                 | Scenario::ClockAhead
                 | Scenario::WriteClock
+                | Scenario::WithoutContext
                 | Scenario::PartialReads
                 | Scenario::CrossingClients
                 | Scenario::SharedAddress

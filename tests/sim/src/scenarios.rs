@@ -54,6 +54,7 @@ mod twins;
 mod two_sides;
 mod unseen_writes;
 mod whole_batches;
+mod without_context;
 mod write_clock;
 
 use std::cell::RefCell;
@@ -123,6 +124,7 @@ pub(crate) use self::purged::PURGE_AGE;
 pub(crate) use self::rollbacks::{ROLLBACK_PURGE_AGE, RollbackFocus};
 pub(crate) use self::stale_stamps::StaleStamp;
 pub(crate) use self::twins::TwinFocus;
+pub(crate) use self::without_context::SEEDS as WITHOUT_CONTEXT_SEEDS;
 
 /// A scripted fault sequence.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -181,6 +183,8 @@ pub(crate) enum Scenario {
     ClockAhead,
     /// A node gives timestamps with a full or stalled disk, and after steps of its clock.
     WriteClock,
+    /// Statements without a context meet live rows, deleted rows and stand-ins.
+    WithoutContext,
     /// Clients write with the contexts of reads that returned only some siblings.
     PartialReads,
     /// Several clients write the same cells without waiting.
@@ -307,6 +311,7 @@ impl Testbed {
                 .and(overlapping_batches::run(self).await),
             Scenario::ClockAhead => clock_ahead::run(self).await,
             Scenario::WriteClock => write_clock::run(self).await,
+            Scenario::WithoutContext => without_context::run(self).await,
             Scenario::PartialReads => partial_reads::run(self).await,
             Scenario::CrossingClients => crossing_clients::run(self).await,
             Scenario::SharedAddress => shared_address::run(self).await,

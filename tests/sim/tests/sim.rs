@@ -28,6 +28,7 @@ const VIEWS: Seeds = Seeds { first: 6_000_001, all: 42 };
 const TWINS: Seeds = Seeds { first: 7_000_001, all: 48 };
 const STAMPS: Seeds = Seeds { first: 8_000_001, all: 16 };
 const WRITE_CLOCKS: Seeds = Seeds { first: 10_000_001, all: 6 };
+const WITHOUT_CONTEXT: Seeds = Seeds { first: 11_000_001, all: 8 };
 
 /// Default number of rows in the staleness experiment. `STALENESS_ROWS` overrides it.
 const STALENESS_ROWS: usize = 10_000;
@@ -122,6 +123,11 @@ fn paused_and_stale_replicas_undo_no_write() -> Result<()> {
 #[test]
 fn timestamps_neither_freeze_nor_stay_ahead() -> Result<()> {
     WRITE_CLOCKS.check_all()
+}
+
+#[test]
+fn a_statement_without_a_context_has_its_whole_effect_or_none() -> Result<()> {
+    WITHOUT_CONTEXT.check_all()
 }
 
 #[test]

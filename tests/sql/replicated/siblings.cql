@@ -44,7 +44,7 @@ SELECT v FROM t WHERE k = 1;
 -- A range or a partition is deleted row by row, with all siblings.
 CREATE TABLE lines (p int, c int, v text, PRIMARY KEY (p, c));
 UPDATE lines SET v = 'x' WHERE p IN (1, 2) AND c IN (1, 2, 3);
-UPDATE lines SET v = 'y' WHERE p IN (1, 2) AND c IN (1, 2, 3);
+UPDATE lines USING CONTEXT null SET v = 'y' WHERE p IN (1, 2) AND c IN (1, 2, 3);
 DELETE FROM lines WHERE p = 1 AND c >= 2;
 SELECT c FROM lines WHERE p = 1;
 --> 1

@@ -176,7 +176,8 @@ impl Parser {
             return self.integer_or_marker().map(Attribute::Timestamp);
         }
         if self.takes_word("CONTEXT") {
-            return self.blob_or_marker().map(Attribute::Context);
+            let context = if self.is_word(0, "NULL") { self.term() } else { self.blob_or_marker() };
+            return context.map(Attribute::Context);
         }
         if self.takes_word("IDEMPOTENCY") {
             self.expect_words(&["KEY"])?;

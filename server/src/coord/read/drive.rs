@@ -25,7 +25,7 @@ use crate::coord::drive::attempt::{AttemptError, ReplicaEvent, ReplicaWait};
 use crate::coord::drive::faults::{as_if_repaired, tally_of_old_list};
 use crate::coord::drive::future_set::SmallFutureSet;
 use crate::coord::drive::replica_error::ReplicaError;
-use crate::coord::error::{PlacementError, ReadError};
+use crate::coord::error::ReadError;
 use crate::coord::placement::drive::replica_plan::ReplicaPlan;
 use crate::coord::placement::latency::Kind;
 use crate::coord::read::{FoundRow, ReadOp, ReadStep, ReadSteps, ReadTargets};
@@ -82,13 +82,6 @@ impl Coordinator {
         deadline: Instant,
     ) -> Result<FoundRow, ReadError> {
         self.read_with_retries(self.plan_read(read)?, read, deadline, None).await
-    }
-
-    pub(in crate::coord) fn plan_read(
-        &self,
-        read: &RowRead,
-    ) -> Result<Arc<ReplicaPlan>, PlacementError> {
-        self.replica_plan([read.table.as_ref()], read.key.token(), read.level)
     }
 
     /// Reads, and starts over whenever a replica reports newer metadata.

@@ -29,7 +29,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use repair::version::{RewrittenBytes, WriteWarnings};
+use repair::version::{Guard, RewrittenBytes, WriteWarning, WriteWarnings};
 use ring::Token;
 use schema::{PartitionWrite, ReplicaMutation, RowChange, Table};
 use tokio::sync::oneshot;
@@ -46,6 +46,7 @@ use crate::coord::drive::replica_error::NewerEpoch;
 use crate::coord::error::{PlacementError, RowError, WriteError};
 use crate::coord::placement::drive::replica_plan::{ReplicaPlan, keyspace_of, no_live_replica};
 use crate::coord::write::{WriteResult, WrittenRow};
+use crate::faults::plant;
 use crate::memory::{Permit, Reservation};
 use crate::replica::StampedRows;
 
@@ -149,7 +150,7 @@ impl Coordinator {
 
     /// Makes one attempt under the current metadata.
     fn attempt(&self, mut request: WriteRequest) {
-        match self.plan_write(&request) {
+        match self.plan_attempt(&request) {
             Ok(plan) => self.attempt_with(plan, request),
             Err(error @ PlacementError::Unavailable(_)) => {
                 let error = request.earlier_error.take().unwrap_or_else(|| error.into());
@@ -245,6 +246,11 @@ impl Coordinator {
             Ok(ack_count) => {
                 let written =
                     request.stamped.as_deref().map(WrittenRow::all_of).unwrap_or_default();
+                plant!(self.faults, RefuseAfterWrite, {
+                    if request.write.is_guarded() && written.iter().any(|row| row.is_crowded) {
+                        return self.respond(request, Err(RowError::RowExists.into()));
+                    }
+                });
                 let stand_ins = plan.stand_in_names(ack_count);
                 let stamped = request.stamped.iter().flat_map(|it| &it.stamped);
                 let warnings = stamped.map(|it| it.warnings).chain([request.warnings]).collect();
@@ -277,7 +283,7 @@ impl Coordinator {
         });
     }
 
-    fn plan_write(&self, request: &WriteRequest) -> Result<Arc<ReplicaPlan>, PlacementError> {
+    fn plan_attempt(&self, request: &WriteRequest) -> Result<Arc<ReplicaPlan>, PlacementError> {
         let write = &request.write;
         match write.tables().next() {
             Some(table) if request.origin == WriteOrigin::Restore => {
@@ -286,7 +292,7 @@ impl Coordinator {
                 let partition = snapshot.ring.partition_of(write.token);
                 self.replica_plan_in(&snapshot, keyspace, partition, write.level, false)
             }
-            _ => self.replica_plan(write.tables(), write.token, write.level),
+            _ => self.plan_write(write),
         }
     }
 
@@ -365,6 +371,14 @@ impl WriteRequest {
         }
     }
 
+    /// Lets the write add siblings, because the read that its guards need has failed.
+    fn remove_guards(&mut self) {
+        self.warnings.insert(WriteWarning::IncompleteRead);
+        for write in self.write.versioned_mut() {
+            write.guard = Guard::Off;
+        }
+    }
+
     /// Whether the rows come from a backup instead of a client.
     pub(super) fn is_restore(&self) -> bool {
         self.origin == WriteOrigin::Restore
@@ -374,7 +388,7 @@ impl WriteRequest {
     /// Release 0.1.6 checks no other total.
     fn rewrites_too_much(&self, error: &WriteError) -> bool {
         let WriteError::Invalid(RowError::TooLong { bytes }) = *error else { return false };
-        let limit = forward::versioned(&self.write).next().map(RewrittenBytes::limit);
+        let limit = self.write.versioned().next().map(RewrittenBytes::limit);
         self.write.is_divisible && limit.is_some_and(|limit| bytes > limit)
     }
 

@@ -133,7 +133,7 @@ fn an_update_without_context_reads_its_base_and_continues_with_a_warning_when_it
     let (mut op, steps) = started(Consistency::Quorum, BASE);
     assert_eq!(steps[..], [WriteStep::ReadBase]);
     assert_eq!(op.clone().on_base_read(&Ok(()), None)[..], [stamp()]);
-    let warned = [WriteStep::Warn(WriteWarning::IncompleteRead), stamp()];
+    let warned = [WriteStep::RemoveGuards, stamp()];
     assert_eq!(op.clone().on_base_read(&Err(ReadError::Overloaded), None)[..], warned);
     let too_large = Err(ReadError::OverLimit { bytes: 9 });
     assert_eq!(op.on_base_read(&too_large, None)[..], [refused(WriteError::TooLarge)]);

@@ -115,7 +115,13 @@ fn a_role_without_select_writes_but_learns_no_value() -> Result<()> {
         let large = insert.replace("guess", &"x".repeat(70_000));
         let refusal = user.refusal(&large)?.message;
         ensure!(refusal == "the row would be larger than siblings.bytes_max", "{refusal}");
-        for table in ["siblings", "merged", "lww"] {
+        // Only a role with SELECT may learn that an UPDATE changes nothing.
+        let guess = format!("UPDATE app.siblings SET v = 'guess' WHERE k = {k}");
+        admin.run(&format!("DELETE FROM app.siblings WHERE k = {k}"))?;
+        user.run(&guess)?;
+        admin.run(&guess)?;
+        assert_eq!(user.refusal(&guess)?, user.refusal(&guess.replace("guess", "wrong"))?);
+        for table in ["siblings USING CONTEXT null", "merged", "lww"] {
             admin.run(&format!("UPDATE app.{table} SET l = [1, 2, 3] WHERE k = {k}"))?;
             let edit = format!("UPDATE app.{table} SET l[9] = 0 WHERE k = {k}");
             ensure!(admin.refusal(&edit)?.message.ends_with("list has size 3"));

@@ -29,7 +29,7 @@ pub(crate) enum StaleStamp {
     Paused,
     /// A write times out in its commit queue.
     Queued,
-    /// It misses a DELETE, and then stamps an UPDATE without a context.
+    /// It misses a DELETE, and then stamps an UPDATE with an empty context.
     MissedDelete,
     /// It starts from the copy of a clean stop, and reaches no peer.
     Alone,
@@ -132,7 +132,7 @@ impl Run<'_> {
         sleep(SENT_AFTER).await;
         testbed.host(sick).set_room(Room::Ample);
         testbed.pause(WRITE_TIMEOUT).await;
-        let update = format!("UPDATE {name} SET v = 1 WHERE k = {k}");
+        let update = format!("UPDATE {name} USING CONTEXT null SET v = 1 WHERE k = {k}");
         let (_, warnings) = self.retry_until_ok(sick, testbed.any_write_level(), &update).await?;
         if warnings.contains("did not respond") {
             return Ok(());

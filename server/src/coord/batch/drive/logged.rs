@@ -46,7 +46,7 @@ impl LoggedBatches<'_> {
         let id = BatchId::new(self.coordinator.clock.wall_us(), self.coordinator.random.next_u64());
         let deadline = self.coordinator.clock.now() + self.coordinator.timeouts.write;
         let needs = writes.iter().map(|write| {
-            let plan = self.coordinator.replica_plan(write.tables(), write.token, write.level);
+            let plan = self.coordinator.plan_write(write);
             let refused = |error| BatchError::refused(write, WriteError::from(error));
             plan.map(|plan| plan.tally().required()).map_err(refused)
         });

@@ -13,8 +13,8 @@ use futures::StreamExt;
 use futures::stream;
 use repair::logged::LoggedWrite;
 use repair::version::{
-    Change, Dot, Minter, Replaceable, RewrittenBytes, Siblings, StampError, VersionVector, Write,
-    WriteWarning, WriteWarnings, stamp_after,
+    Change, Dot, Guard, Minter, Replaceable, RewrittenBytes, Siblings, StampError, VersionVector,
+    Write, WriteWarning, WriteWarnings, stamp_after,
 };
 use ring::StoreId;
 use schema::{PartitionWrite, ReplicaMutation, RowChange, RowKey, RowRead, Table};
@@ -126,7 +126,7 @@ impl LoggedBatches<'_> {
     ) -> Result<StampedBatchRow, BatchError> {
         let deadline = self.coordinator.clock.now() + self.coordinator.timeouts.write;
         let refused = |error| BatchError::Refused { error, table: Arc::clone(&changed.table) };
-        let FirstRead { row: mut before, replaceable, mut warnings, .. } =
+        let FirstRead { row: mut before, replaceable, mut warnings, has_failed, .. } =
             self.read_ahead(&changed, deadline).await.map_err(refused)?;
         let lane = self.reserve_actor(&changed, &mut before, dots, deadline).await;
         let (mut row, mut own, mut written) = (before.clone(), Vec::<Dot>::new(), Vec::new());
@@ -134,6 +134,9 @@ impl LoggedBatches<'_> {
             let mut write = write.clone();
             if *reads_first {
                 write.context = before.vector().clone();
+            }
+            if has_failed {
+                write.guard = Guard::Off;
             }
             if let Change::Cells(cells) = &mut write.change {
                 cells.replaceable = replaceable.clone();
@@ -183,7 +186,7 @@ impl LoggedBatches<'_> {
             }
             of_all = Some(start());
             let (table, key) = (Arc::clone(&changed.table), changed.key.clone());
-            let read = RowRead { table, key, level: Consistency::All, at_least: None };
+            let read = RowRead::new(table, key, Consistency::All);
             match self.coordinator.read_row_by(&read, until).await {
                 Ok(found) if found.ack_count.stand_ins == 0 => {
                     row.merge(&found.row.into_siblings().unwrap_or_default());
@@ -251,23 +254,23 @@ impl LoggedBatches<'_> {
             return row.map_err(|error| of_read(&error));
         }
         let mut warnings = WriteWarnings::default();
+        let mut has_failed = false;
         if updates.iter().any(|write| write.builds_on_newest()) {
             let until = self.coordinator.halfway_to(deadline);
             match self.read_first_ahead(changed, seen.clone(), until).await {
                 Ok(found) => return Ok(found),
-                Err(_) => warnings.insert(WriteWarning::IncompleteRead),
+                Err(_) => {
+                    warnings.insert(WriteWarning::IncompleteRead);
+                    has_failed = true;
+                }
             }
         }
-        let read = RowRead {
-            table: Arc::clone(&changed.table),
-            key: changed.key.clone(),
-            level: Consistency::One,
-            at_least: (!seen.is_empty()).then_some(seen),
-        };
+        let read = RowRead::new(Arc::clone(&changed.table), changed.key.clone(), Consistency::One);
+        let read = RowRead { at_least: (!seen.is_empty()).then_some(seen), ..read };
         match self.coordinator.read_row_by(&read, deadline).await {
             Ok(found) => {
                 let row = found.row.into_siblings().unwrap_or_default();
-                Ok(FirstRead { row, warnings, ..FirstRead::default() })
+                Ok(FirstRead { row, warnings, has_failed, ..FirstRead::default() })
             }
             Err(ReadError::Outdated) => Err(WriteError::Outdated),
             Err(ReadError::Unavailable { .. }) if updates.is_empty() => Ok(FirstRead::default()),
@@ -283,7 +286,8 @@ impl LoggedBatches<'_> {
         deadline: Instant,
     ) -> Result<FirstRead, ReadError> {
         let (table, key) = (Arc::clone(&changed.table), changed.key.clone());
-        let read = RowRead { table, key, level: changed.level, at_least: None };
+        let is_strict = changed.writes.iter().any(|(write, _)| write.is_strict);
+        let read = RowRead { is_strict, ..RowRead::new(table, key, changed.level) };
         let mut found =
             self.coordinator.read_first(&read, ReadPurpose::StampAhead, deadline).await?;
         if !found.row.vector().includes(&seen) {

@@ -145,7 +145,7 @@ async fn a_read_is_repeated_if_the_replica_set_has_changed() {
         let restarted = Restarted::with_peers([true, true], 1).await;
         restarted.go_ahead_at_the_peers(has_moved);
         let (table, key) = (Arc::clone(&restarted.table), restarted.key(b"r"));
-        let read = RowRead { table, key, level: Consistency::All, at_least: None };
+        let read = RowRead::new(table, key, Consistency::All);
         assert!(restarted.coordinator.read_row(read).await.is_ok());
         let asked = restarted.peers.iter().map(|peer| peer.reads.load(Ordering::Relaxed)).max();
         assert_eq!(asked, Some(reads));
@@ -157,7 +157,7 @@ async fn a_read_of_an_ended_table_epoch_is_outdated() {
     let restarted = Restarted::with_peers([true, true], 1).await;
     restarted.drop_tables_at_the_peers();
     let (table, key) = (Arc::clone(&restarted.cells), restarted.cells_key());
-    let read = RowRead { table, key, level: Consistency::Quorum, at_least: None };
+    let read = RowRead::new(table, key, Consistency::Quorum);
     assert_eq!(restarted.coordinator.read_row(read).await, Err(ReadError::Outdated));
 }
 

@@ -27,7 +27,7 @@ impl Restarted {
     async fn read_at_quorum(&self, by: By) -> Result<RowCopy, ReadError> {
         let (table, key, level) = (Arc::clone(&self.table), self.key(b"a"), Consistency::Quorum);
         if let By::Key = by {
-            let read = RowRead { table, key, level, at_least: None };
+            let read = RowRead::new(table, key, level);
             return self.coordinator.read_row(read).await.map(|found| found.row);
         }
         let (tokens, range) = (key.token()..=key.token(), key.partition().range());
@@ -105,7 +105,7 @@ async fn a_read_continues_after_a_digest_mismatch_without_asking_for_the_digest_
     let listener = Arc::downgrade(&mismatch);
     ahead.coordinator.request_digest(&request, &key, listener);
     tokio::time::timeout(WAIT, mismatch.0.notified()).await.unwrap();
-    let read = RowRead { table, key, level, at_least: None };
+    let read = RowRead::new(table, key, level);
     let found = ahead.coordinator.continue_read(read, local.row, request).await.unwrap();
     assert_eq!(Some(found.row), ahead.fetch(b"a"));
     let mut reads = ahead.peers.each_ref().map(|peer| peer.reads.load(Ordering::Relaxed));

@@ -1,5 +1,7 @@
 //! Tests of writes to several rows of one CQL partition, and of traces.
 
+use repair::version::Guard;
+
 use super::*;
 
 impl Restarted {
@@ -95,7 +97,11 @@ async fn a_forwarded_write_round_trips_through_its_encoding() {
     let restarted = Restarted::with_peers([true, true], 1).await;
     let (table, operand) = (Arc::clone(&restarted.cells), Bytes::from_static(b"operand"));
     let cells = RowChange::cells(table, restarted.key(b"c"), operand);
-    let write = write_of(vec![restarted.insert(b"a"), restarted.removal(b"b"), cells]);
+    let mut write = write_of(vec![restarted.insert(b"a"), restarted.removal(b"b"), cells]);
+    for checked in write.versioned_mut().take(1) {
+        checked.guard = Guard::Changes { dropped: vec![7] };
+        checked.is_strict = true;
+    }
     let tables = [&restarted.table, &restarted.table, &restarted.cells];
     let rows = RowList::read(forwarded_body(&write)).unwrap();
     let placed = |((key, body), table): ((Bytes, Bytes), &Arc<Table>)| {
@@ -137,7 +143,7 @@ async fn a_traced_read_records_the_merged_row() {
     let trace = Trace::begin(Arc::new(SystemClock), ([127, 0, 0, 1], 7000).into());
     let table = Arc::clone(&confirmed.table);
     let (key, level) = (confirmed.key(b"a"), Consistency::One);
-    let read = RowRead { table, key, level, at_least: None };
+    let read = RowRead::new(table, key, level);
     confirmed.coordinator.tracing(trace.clone()).read_row(read).await.unwrap();
     let activities: Vec<String> = trace.events().into_iter().map(|event| event.activity).collect();
     assert!(activities.contains(&"Read the row here: 1 version".to_owned()), "{activities:?}");

@@ -13,7 +13,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use ring::{HostId, PartitionId, Partitions, StandIn, Tally, Token, Unavailable};
-use schema::{KeyspaceEntry, Snapshot, Table};
+use schema::{KeyspaceEntry, PartitionWrite, RowRead, Snapshot, Table};
 use tokio::time::Instant;
 use types::Consistency;
 
@@ -160,6 +160,34 @@ impl Coordinator {
         token: Token,
         level: Consistency,
     ) -> Result<Arc<ReplicaPlan>, PlacementError> {
+        self.plan_token(tables, token, level, false)
+    }
+
+    /// Returns the replica plan for a write.
+    pub(in crate::coord) fn plan_write(
+        &self,
+        write: &PartitionWrite,
+    ) -> Result<Arc<ReplicaPlan>, PlacementError> {
+        self.plan_token(write.tables(), write.token, write.level, write.is_strict())
+    }
+
+    /// Returns the replica plan for a read of one row.
+    pub(in crate::coord) fn plan_read(
+        &self,
+        read: &RowRead,
+    ) -> Result<Arc<ReplicaPlan>, PlacementError> {
+        self.plan_token([read.table.as_ref()], read.key.token(), read.level, read.is_strict)
+    }
+
+    /// With `is_strict`, the plan has no stand-ins, whatever the tables and the level allow.
+    fn plan_token<'a>(
+        &self,
+        tables: impl IntoIterator<Item = &'a Table>,
+        token: Token,
+        level: Consistency,
+        mut is_strict: bool,
+    ) -> Result<Arc<ReplicaPlan>, PlacementError> {
+        plant!(self.faults, DeleteCountsStandIns, is_strict = false);
         let snapshot = self.metadata();
         let (mut keyspace, mut is_sloppy) = (Err(PlacementError::Outdated), true);
         for table in tables {
@@ -167,13 +195,8 @@ impl Coordinator {
             is_sloppy &= table.sloppy_quorum;
         }
         let partition = snapshot.ring.partition_of(token);
-        self.replica_plan_in(
-            &snapshot,
-            keyspace?,
-            partition,
-            level,
-            allows_stand_ins(level, is_sloppy),
-        )
+        let has_stand_ins = !is_strict && allows_stand_ins(level, is_sloppy);
+        self.replica_plan_in(&snapshot, keyspace?, partition, level, has_stand_ins)
     }
 
     /// Returns the replica plan for a ring partition of a keyspace, from the cache if possible.

@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use repair::version::{
-    CausalContext, Change, Origin, SiblingLimits, Siblings, VersionVector, Write, WriteWarnings,
+    CausalContext, Change, Guard, Origin, SiblingLimits, Siblings, VersionVector, Write,
+    WriteWarnings,
 };
 use ring::HostId;
 use schema::{PartitionWrite, ReplicaMutation, RowChange, RowKey, Table};
@@ -51,6 +52,15 @@ enum ForwardedChange {
     Cells {
         operand: Bytes,
     },
+    /// A guarded or strict write, which has no context. It needs [`Feature::Release018`].
+    Checked {
+        change: Change,
+        now: i64,
+        write_time: i64,
+        reads_first: bool,
+        guard: Guard,
+        is_strict: bool,
+    },
 }
 
 /// The internode encoding of a [`WrittenRow`].
@@ -77,7 +87,7 @@ impl Coordinator {
     ) -> Result<Bytes, Refusal> {
         let write = read_forwarded(changes, level, limits).ok_or(Refusal::Damaged)?;
         let deadline = self.clock.now() + wait - wait / ANSWER_EARLY_DIVISOR;
-        let outcome = match self.replica_plan(write.tables(), write.token, level) {
+        let outcome = match self.plan_write(&write) {
             Ok(plan) if !plan.may_stamp(self.cluster.me()) => {
                 return Err(Refusal::NotReplica { epoch: plan.snapshot.epoch() });
             }
@@ -221,21 +231,11 @@ impl ForwardedRow {
     }
 }
 
-/// Returns the changes to rows of siblings tables.
-pub(super) fn versioned(write: &PartitionWrite) -> impl Iterator<Item = &Write> {
-    write.changes.iter().filter_map(|change| match &change.change {
-        ReplicaMutation::Versioned { write, .. } => Some(write),
-        ReplicaMutation::Cells { .. } => None,
-    })
-}
-
 /// Fault injection: makes a write store null for its unset values.
 fn without_upserts(write: &PartitionWrite) -> PartitionWrite {
     let mut rewritten = write.clone();
-    for change in &mut rewritten.changes {
-        if let ReplicaMutation::Versioned { write, .. } = &mut change.change
-            && let Change::Upsert { changes, marker } = &write.change
-        {
+    for write in rewritten.versioned_mut() {
+        if let Change::Upsert { changes, marker } = &write.change {
             write.change = Change::insert_of(changes, *marker);
         }
     }
@@ -247,6 +247,18 @@ pub(in crate::coord) fn forwarded_body(write: &PartitionWrite) -> Bytes {
     let mut rows = RowList::default();
     for change in &write.changes {
         let forwarded = match &change.change {
+            ReplicaMutation::Versioned { write, .. }
+                if write.is_strict || write.guard != Guard::Off =>
+            {
+                ForwardedChange::Checked {
+                    change: write.change.clone(),
+                    now: write.now,
+                    write_time: write.write_time,
+                    reads_first: change.reads_first,
+                    guard: write.guard.clone(),
+                    is_strict: write.is_strict,
+                }
+            }
             ReplicaMutation::Versioned { write, .. } => ForwardedChange::Versioned {
                 context: write.context.clone(),
                 change: write.change.clone(),
@@ -295,22 +307,27 @@ pub(in crate::coord) fn read_forwarded(
         }
         let body = body.strip_prefix(&[DIVISIBLE]).unwrap_or(&body);
         let (forwarded, rest) = postcard::take_from_bytes(body).ok()?;
-        Some(match forwarded {
-            ForwardedChange::Versioned { context, mut change, now, write_time, reads_first } => {
-                let mut spared = Vec::new();
-                match &mut change {
-                    _ if rest.is_empty() => {}
-                    Change::Cells(cells) => {
-                        let (origin, rest) = postcard::take_from_bytes(rest).ok()?;
-                        cells.origin = Some(Origin { clock: appended(rest)?, ..origin });
-                    }
-                    _ => spared = CausalContext::decode(appended(rest)?).ok()?.spared,
-                }
-                let write = Write { context, spared, change, now, write_time, limits };
-                RowChange::versioned(table, key, write, reads_first)
+        let (mut write, reads_first) = match forwarded {
+            ForwardedChange::Versioned { context, change, now, write_time, reads_first } => {
+                (Write { context, now, limits, ..Write::blind(change, write_time) }, reads_first)
             }
-            ForwardedChange::Cells { operand } => RowChange::cells(table, key, operand),
-        })
+            ForwardedChange::Checked { change, now, write_time, reads_first, guard, is_strict } => {
+                let blind = Write::blind(change, write_time);
+                (Write { now, limits, guard, is_strict, ..blind }, reads_first)
+            }
+            ForwardedChange::Cells { operand } => {
+                return Some(RowChange::cells(table, key, operand));
+            }
+        };
+        match &mut write.change {
+            _ if rest.is_empty() => {}
+            Change::Cells(cells) => {
+                let (origin, rest) = postcard::take_from_bytes(rest).ok()?;
+                cells.origin = Some(Origin { clock: appended(rest)?, ..origin });
+            }
+            _ => write.spared = CausalContext::decode(appended(rest)?).ok()?.spared,
+        }
+        Some(RowChange::versioned(table, key, write, reads_first))
     };
     let changes = changes.into_iter().map(read).collect::<Option<Vec<_>>>()?;
     Some(PartitionWrite { token, changes, level, is_divisible })

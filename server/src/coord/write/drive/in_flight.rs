@@ -30,6 +30,7 @@ use crate::coord::placement::drive::replica_plan::ReplicaPlan;
 use crate::coord::write::ack_tracker::SendTo;
 use crate::coord::write::{StampNeeds, WriteOp, WriteStep, WriteSteps};
 use crate::coord::{Coordinator, RequestCoordinator};
+use crate::faults::plant;
 use crate::peer::{Body, CallError, OnReply, PeerAnswer, PeerReply, PeerRequest, Refusal, RowList};
 use crate::replica::{StampedRows, WriteFailure};
 use crate::trace::Component;
@@ -82,11 +83,16 @@ impl WriteInFlight {
         mut request: WriteRequest,
     ) {
         coordinator.inject_into_write(&mut request.write);
-        let needs = StampNeeds {
+        let mut needs = StampNeeds {
             reads_base: request.write.changes.iter().any(RowChange::reads_base),
             reads_first: request.write.changes.iter().any(|it| it.reads_first),
             size_max: coordinator.size_max(&plan, &request.write),
         };
+        plant!(
+            coordinator.faults,
+            RefuseDeletedRow,
+            needs.reads_base &= !request.write.is_guarded()
+        );
         let me = coordinator.cluster.me();
         let targets = coordinator.write_targets(&plan);
         let (op, steps) = WriteOp::start(me, &targets, needs);
@@ -252,8 +258,8 @@ impl WriteInFlight {
                 WriteStep::Read => self.start_read(ReadPurpose::Stamp),
                 WriteStep::ReadContested => self.start_read(ReadPurpose::StampAhead),
                 WriteStep::WaitForMemory { bytes } => self.start_wait(reader.take(), bytes),
-                WriteStep::Warn(warning) => {
-                    self.with_request(|request| request.warnings.insert(warning));
+                WriteStep::RemoveGuards => {
+                    self.with_request(WriteRequest::remove_guards);
                 }
                 WriteStep::Learn => self.start_learn(),
                 WriteStep::Stamp { missed } => self.start_stamp(&missed),

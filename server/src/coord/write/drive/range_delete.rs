@@ -99,7 +99,7 @@ impl<'a> RangeDeleter<'a> {
         self.ahead = (!found.is_empty()).then_some(found);
     }
 
-    /// Reads a page of the rows to delete, and the client's warning if stand-ins were needed.
+    /// Reads a page of the rows to delete. Stand-ins do not count, because they lack most rows.
     /// `sweep` is the write that [`Self::sweep`] executes in the range of that page.
     ///
     /// # Errors
@@ -108,7 +108,7 @@ impl<'a> RangeDeleter<'a> {
         &mut self,
         read: RangeRead,
         sweep: Option<Box<Write>>,
-    ) -> Result<(MergedPage, Option<String>), ReadError> {
+    ) -> Result<MergedPage, ReadError> {
         let coordinator = self.coordinator;
         // The pages that were read ahead serve only the expected order of ranges.
         self.ahead.take_if(|it| it.front().is_some_and(|(range, ..)| *range != read.range));
@@ -126,8 +126,8 @@ impl<'a> RangeDeleter<'a> {
                 self.announce(sweep).await;
             }
         });
-        let (page, warning) = match ahead {
-            Some(page) => (page, None),
+        let page = match ahead {
+            Some(page) => page,
             None => self.read_widely(&plan, &read).await?,
         };
         if let Some(mut sweep) = sweep {
@@ -147,7 +147,7 @@ impl<'a> RangeDeleter<'a> {
                 _ => self.unswept.push(sweep),
             }
         }
-        Ok((page, warning))
+        Ok(page)
     }
 
     /// Sweeps the ranges that were read, whose rows must have been deleted. Returns the warnings of
@@ -179,7 +179,7 @@ impl<'a> RangeDeleter<'a> {
         &mut self,
         plan: &ReplicaPlan,
         read: &RangeRead,
-    ) -> Result<(MergedPage, Option<String>), ReadError> {
+    ) -> Result<MergedPage, ReadError> {
         let coordinator = self.coordinator;
         let [of_all, of_quorum] = coordinator.wider_levels(plan, read.level);
         let waits = [coordinator.patience(), coordinator.timeouts.read];
@@ -187,15 +187,13 @@ impl<'a> RangeDeleter<'a> {
             let Some(level) = wider else { continue };
             let until = coordinator.clock.now() + wait;
             match coordinator.read_range(&RangeRead { level, ..read.clone() }, until).await {
-                Ok(page) => return Ok((page, None)),
+                Ok(page) => return Ok(page),
                 // As before other writes, a minority that refuses counts as down.
                 Err(_) if wider == of_all && coordinator.clock.now() < until => {}
                 Err(_) => self.warnings.insert(WriteWarning::IncompleteRead),
             }
         }
-        let (page, warning) =
-            coordinator.read_range_or_stand_ins(read, None, coordinator.read_deadline()).await?;
-        Ok((page.decoded()?, warning))
+        coordinator.read_range(read, coordinator.read_deadline()).await
     }
 
     /// Returns the replicas that have confirmed the announcement.

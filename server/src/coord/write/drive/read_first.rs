@@ -6,7 +6,7 @@
 //! Drivers default to `LOCAL_ONE`, and a DELETE right after an INSERT has to work there. At the
 //! lower levels the read therefore asks all live replicas of this data center. It continues without
 //! those that fail or are slow, which can only leave a replaced value behind as a concurrent one.
-//! The client is then warned.
+//! The client is then warned. Stand-ins take no part in the read before a DELETE.
 //!
 //! Each replica gets one request for all rows, with the version vectors of the local copies. It
 //! sends only the rows that have other writes. Nothing is repaired, because the write sends the
@@ -64,6 +64,9 @@ pub(in crate::coord) struct FirstRead {
     pub(in crate::coord) row: Siblings,
     pub(in crate::coord) replaceable: Replaceable,
     pub(in crate::coord) warnings: WriteWarnings,
+    /// Whether too few replicas have responded to tell that the row exists: at most half of those
+    /// that were asked.
+    pub(in crate::coord) has_failed: bool,
     /// The local row, if `row` leaves it to the stamp and it is small.
     pub(in crate::coord) local: Option<Bytes>,
 }
@@ -381,6 +384,7 @@ impl Round<'_> {
         if answered + failed < count || 2 * failed > count {
             for row in found {
                 row.warnings.insert(WriteWarning::IncompleteRead);
+                row.has_failed = 2 * answered <= count;
             }
         }
         Ok(())

@@ -12,9 +12,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::{StreamExt, stream};
 use repair::changes::Cause;
-use repair::version::{Change, Replaceable, VersionVector, WriteWarnings};
+use repair::version::{Change, Guard, Replaceable, WriteWarnings};
 use ring::HostId;
-use schema::{PartitionWrite, ReplicaMutation, RowChange, RowKey, RowRead, Table};
+use schema::{PartitionWrite, ReplicaMutation, RowChange, RowRead};
 use tokio::time::Instant;
 use types::Consistency;
 
@@ -118,9 +118,11 @@ impl WriteInFlight {
         plant!(self.coordinator.faults, UpdateStaleBase, return Ok(()));
         let mut warnings = WriteWarnings::default();
         let mut newer = Vec::new();
+        let mut has_failed = false;
         for (read, first) in found.reads.iter().zip(&found.rows) {
             let Some(first) = first else { continue };
             warnings.insert(first.warnings);
+            has_failed |= first.has_failed;
             if !first.row.is_unwritten() {
                 newer.push((read.key.as_bytes().clone(), first.row.encode().into()));
             }
@@ -129,6 +131,9 @@ impl WriteInFlight {
             return Err(WriteFailure::Overloaded);
         }
         self.with_request(|request| request.warnings.insert(warnings));
+        if has_failed {
+            self.with_request(WriteRequest::remove_guards);
+        }
         Ok(())
     }
 
@@ -214,6 +219,7 @@ impl WriteInFlight {
             return self.event(WriteOp::on_deadline);
         };
         plant!(coordinator.faults, WholeVector, changes.iter_mut().for_each(spare_nothing));
+        plant!(coordinator.faults, RefuseAfterWrite, changes.iter_mut().for_each(guard_nothing));
         if !coordinator.admits(&self.plan, changes.iter().map(ReplicaMutation::size)) {
             return self.event(|op| op.on_stamp_failed(&WriteFailure::Overloaded));
         }
@@ -237,6 +243,13 @@ impl WriteInFlight {
 fn spare_nothing(change: &mut ReplicaMutation) {
     if let ReplicaMutation::Versioned { write, .. } = change {
         write.spared.clear();
+    }
+}
+
+/// Fault injection: makes a write add a sibling instead of being refused.
+fn guard_nothing(change: &mut ReplicaMutation) {
+    if let ReplicaMutation::Versioned { write, .. } = change {
+        write.guard = Guard::Off;
     }
 }
 
@@ -407,7 +420,8 @@ impl Coordinator {
     ) -> Result<bool, WriteFailure> {
         let to_read = |RowChange { table, change, .. }: &RowChange| match change {
             ReplicaMutation::Versioned { key, write } if !write.context.is_empty() => {
-                Some(row_read(table, key, Consistency::One, Some(write.context.clone())))
+                let read = RowRead::new(Arc::clone(table), key.clone(), Consistency::One);
+                Some(RowRead { at_least: Some(write.context.clone()), ..read })
             }
             _ => None,
         };
@@ -459,9 +473,11 @@ fn first_reads(write: &PartitionWrite, purpose: ReadPurpose) -> Vec<RowRead> {
         ReadPurpose::StampAhead => row.reads_first || has_origin(row),
         ReadPurpose::Base => row.reads_base(),
     };
+    let is_strict = write.is_strict();
     let read = |row: &RowChange| match &row.change {
         ReplicaMutation::Versioned { key, .. } if is_read(row) => {
-            Some(row_read(&row.table, key, write.level, None))
+            let read = RowRead::new(Arc::clone(&row.table), key.clone(), write.level);
+            Some(RowRead { is_strict, ..read })
         }
         _ => None,
     };
@@ -489,13 +505,4 @@ fn groups_of(reads: &[RowRead]) -> Vec<Range<usize>> {
         }
     }
     groups
-}
-
-fn row_read(
-    table: &Arc<Table>,
-    key: &RowKey,
-    level: Consistency,
-    at_least: Option<VersionVector>,
-) -> RowRead {
-    RowRead { table: Arc::clone(table), key: key.clone(), level, at_least }
 }
