@@ -19,8 +19,7 @@
 //! with that of a regular row. The shell stores the halves apart, and pairs them again for a write.
 //!
 //! Invariant: a context is kept only if every version that it covers was shown to the user or
-//! written by this shell. A write therefore never replaces a version that the user could not have
-//! seen.
+//! written by this shell. A write of any other row reads it first (`execute::first_read`).
 //!
 //! The appended columns are not shown. [`rewrite`] decides which statements can be rewritten, and
 //! [`observe`] extracts the contexts from their results. This module does no I/O.
@@ -35,10 +34,10 @@ use bytes::Bytes;
 use driver::KeyColumn;
 use lru::LruCache;
 
-pub(crate) use observe::{Read, Seen};
+pub(crate) use observe::{Found, Read, Seen};
 pub(crate) use rewrite::{
-    RewrittenSelect, RewrittenWrite, add_context, context_marker, is_conditional, may_outdate,
-    table_in_batch,
+    RewrittenSelect, RewrittenWrite, add_context, add_null_context, context_marker, is_conditional,
+    may_outdate, table_in_batch,
 };
 pub(crate) use split::{ChangingCalls, as_batch, by_partition, by_row, has_in};
 

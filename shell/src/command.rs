@@ -34,7 +34,7 @@ pub(crate) enum Command {
     /// Show or set the serial consistency level.
     SerialConsistency(Option<Consistency>),
     /// Show or set whether writes carry causal contexts.
-    Causal(Option<CausalMode>),
+    Causal(Option<bool>),
     /// Show or set whether statements are traced.
     Tracing(Option<bool>),
     /// Show or set when rows are printed vertically (one column per line).
@@ -79,16 +79,6 @@ pub(crate) enum Command {
     Exit,
     /// Copy a table into a file, or a file into a table.
     Copy(Box<CopyCommand>),
-}
-
-/// Which causal contexts writes carry.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum CausalMode {
-    Off,
-    /// Those of the rows that were shown or written.
-    On,
-    /// Like `On`, and an UPDATE first reads a row that has none.
-    Auto,
 }
 
 /// What a name pattern searches for.
@@ -302,10 +292,9 @@ fn serial_consistency(rest: &[&str]) -> Parsed {
 fn causal(rest: &[&str]) -> Parsed {
     Ok(Command::Causal(match rest {
         [] => None,
-        ["ON"] => Some(CausalMode::On),
-        ["OFF"] => Some(CausalMode::Off),
-        ["AUTO"] => Some(CausalMode::Auto),
-        _ => return form("CAUSAL [ON|OFF|AUTO]"),
+        ["ON" | "AUTO"] => Some(true),
+        ["OFF"] => Some(false),
+        _ => return form("CAUSAL [ON|OFF]"),
     }))
 }
 

@@ -8,7 +8,7 @@ use crate::help::{COMMANDS, CONCEPTS, STATEMENTS};
 /// The keywords that may follow each command prefix, in upper case.
 const ARGUMENTS: &[(&str, &[&str])] = &[
     ("CAPTURE", &["OFF"]),
-    ("CAUSAL", &["ON", "OFF", "AUTO"]),
+    ("CAUSAL", &["ON", "OFF"]),
     ("ELAPSED", &["ON", "OFF"]),
     ("EXPAND", &["ON", "OFF", "AUTO"]),
     ("PAGING", &["ON", "OFF"]),

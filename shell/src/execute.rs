@@ -8,6 +8,7 @@ mod conflicts;
 mod connect;
 mod describe;
 mod error;
+mod first_read;
 mod node;
 mod paging;
 mod replicas;
@@ -36,7 +37,7 @@ use types::Consistency;
 use crate::caret::caret;
 use crate::catalog::{Catalog, column_names};
 use crate::causal::{Contexts, RowName, TableName};
-use crate::command::{CausalMode, Command};
+use crate::command::Command;
 use crate::common::access::Access;
 use crate::common::host::CQL_PORT;
 use crate::common::print::{Expand, Format};
@@ -63,9 +64,10 @@ pub(crate) struct Shell {
     version: String,
     format: Format,
     output: Output,
-    /// The mode that CAUSAL has set, and the mode until then.
-    causal: Option<CausalMode>,
-    default_causal: CausalMode,
+    /// Whether writes carry the contexts of their rows.
+    is_causal: bool,
+    /// Whether the current statement was typed at a prompt.
+    is_typed: bool,
     is_traced: bool,
     expand: Expand,
     paging: PageSize,
@@ -152,8 +154,8 @@ impl Shell {
             version: options.version,
             format: options.format,
             output: Output::new(if options.has_colours { screen } else { screen.plain() }),
-            causal: None,
-            default_causal: CausalMode::On,
+            is_causal: true,
+            is_typed: false,
             is_traced: false,
             expand: Expand::Auto,
             paging: PageSize::UNASKED,
@@ -178,15 +180,7 @@ impl Shell {
 
     /// Says whether the next statements are typed at a prompt, or come from a script.
     pub(crate) fn set_typed(&mut self, is_typed: bool) {
-        self.default_causal = if is_typed { CausalMode::Auto } else { CausalMode::On };
-    }
-
-    fn is_typed(&self) -> bool {
-        self.default_causal == CausalMode::Auto
-    }
-
-    fn causal(&self) -> CausalMode {
-        self.causal.unwrap_or(self.default_causal)
+        self.is_typed = is_typed;
     }
 
     /// Returns the startup banner.
@@ -300,7 +294,7 @@ impl Shell {
             ShellError::Syntax { place: caret(text, &error).unwrap_or_default(), error }
         })?;
         let table = self.doubt_contexts(bulk.table()).await;
-        let asks = self.is_typed();
+        let asks = self.is_typed;
         let contexts = RefCell::new(&mut self.contexts);
         let on_change = |key| {
             if let Some(table) = table.clone() {

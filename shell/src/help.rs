@@ -32,10 +32,10 @@ pub(crate) const COMMANDS: &[Topic] = &[
     ),
     topic(
         &["CAUSAL"],
-        "CAUSAL [ON|OFF|AUTO]",
-        "shows or sets whether writes carry the causal context of the row as this shell last saw \
-         it, so that they replace exactly the versions that you have seen; with AUTO, the default \
-         at a prompt, an UPDATE first reads a row that you have not seen",
+        "CAUSAL [ON|OFF]",
+        "shows or sets whether writes replace the versions of a row that you have seen; with ON \
+         (or AUTO), the default, an UPDATE first reads a row that you have not seen; with OFF, \
+         an UPDATE is sent USING CONTEXT null, and adds a sibling as an INSERT does",
     ),
     topic(&["CLEAR", "CLS"], "CLEAR", "clears the screen"),
     topic(

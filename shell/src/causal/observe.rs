@@ -22,9 +22,17 @@ pub(crate) struct Seen {
     pub(crate) context: Bytes,
     /// How many versions it had.
     pub(crate) versions: u32,
+    /// Whether it is the context of static columns that were shown with a row. That covers only
+    /// their newest version, and does not tell whether they have others.
+    pub(crate) is_of_newest: bool,
 }
 
 impl Seen {
+    /// The state of a row whose context covers all its versions.
+    pub(super) fn of_all(context: Bytes, versions: u32) -> Self {
+        Self { context, versions, is_of_newest: false }
+    }
+
     pub(crate) fn is_paired(&self) -> bool {
         self.context.starts_with(&[PAIR])
     }
@@ -35,6 +43,17 @@ impl Seen {
         let parts: [&[u8]; 4] = [&[PAIR], &length, &self.context, &statics.context];
         Self { context: parts.concat().into(), ..self }
     }
+}
+
+/// What a read of one row has found.
+#[derive(Debug)]
+pub(crate) struct Found {
+    /// Its state. Static columns have none if their CQL partition does not exist.
+    pub(crate) seen: Option<Seen>,
+    /// Its live versions.
+    pub(crate) versions: Vec<Read>,
+    /// Whether they differ in a value.
+    pub(crate) differs: bool,
 }
 
 /// A result row that should be shown.
@@ -77,25 +96,25 @@ impl RewrittenSelect {
                     remember_static(&rows[0], RowName { table: table.clone(), key }, contexts);
                 }
             }
-            remember(rows, run[0].as_ref(), contexts);
+            if let Some((name, seen)) = run[0].clone().zip(seen(rows)) {
+                contexts.remember(name, seen);
+            }
             begin += run.len();
         }
         shown
     }
 
-    /// Stores the context of the one row that was read, and returns its versions. `name` is the
-    /// key as the user spelled it, which may be 1.50 where the table has 1.5.
-    pub(crate) fn observe_row(
-        &self,
-        answer: &Answer,
-        name: &RowName,
-        contexts: &mut Contexts,
-    ) -> Vec<Read> {
-        contexts.forget(name);
-        if !answer.rows.is_empty() {
-            remember(&answer.rows, Some(name), contexts);
+    /// Returns what a read of one row has found.
+    pub(crate) fn found(&self, answer: &Answer) -> Found {
+        let rows = &answer.rows;
+        let is_live = rows.first().is_some_and(|row| versions(row) > 0);
+        let width = answer.columns.len().saturating_sub(self.appended);
+        let differs = |row: &Row| (0..width).any(|place| row.raw(place) != rows[0].raw(place));
+        Found {
+            seen: seen(rows),
+            versions: if is_live { siblings(rows, 0).collect() } else { Vec::new() },
+            differs: rows.iter().any(differs),
         }
-        self.observe(answer, contexts)
     }
 
     /// Returns the indexes of the key columns.
@@ -108,7 +127,8 @@ impl RewrittenSelect {
     }
 
     fn row_name(&self, row: &Row, places: &[usize]) -> Option<RowName> {
-        let key: Vec<_> = places.iter().map(|place| row.raw(*place).cloned()).collect();
+        let part = |place: &usize| row.raw(*place).map(|bytes| Bytes::copy_from_slice(bytes));
+        let key: Vec<_> = places.iter().map(part).collect();
         let named = key.iter().take_while(|part| part.is_some()).count();
         // Static columns that are shown without a row have no clustering key.
         let is_static = named == self.partition && key[named..].iter().all(Option::is_none);
@@ -117,11 +137,10 @@ impl RewrittenSelect {
     }
 }
 
-/// Stores the context of a row, if `rows` has all the versions that it covers.
-fn remember(rows: &[Row], name: Option<&RowName>, contexts: &mut Contexts) {
-    if let (Some(name), Some((context, _)), true) = (name, context(&rows[0]), is_whole(rows)) {
-        contexts.remember(name.clone(), Seen { context, versions: versions(&rows[0]) });
-    }
+/// Returns the state of a row, if `rows` has all the versions that its context covers.
+fn seen(rows: &[Row]) -> Option<Seen> {
+    let newest = rows.first().filter(|_| is_whole(rows))?;
+    Some(Seen::of_all(context(newest)?.0, versions(newest)))
 }
 
 /// Stores the context of the static columns that come with a row. It covers only their newest
@@ -130,7 +149,7 @@ fn remember_static(row: &Row, name: RowName, contexts: &mut Contexts) {
     if let Some((_, Some(context))) = context(row)
         && !matches!(contexts.recall(&name), Recall::Known(Seen { versions: 2.., .. }))
     {
-        contexts.remember_static(name, Seen { context, versions: 1 });
+        contexts.remember_static(name, Seen { context, versions: 1, is_of_newest: true });
     }
 }
 
@@ -191,13 +210,15 @@ fn versions(row: &Row) -> u32 {
     count.unwrap_or(1) // A row of a table without contexts.
 }
 
-/// Returns the row's context, and that of the static columns if they were selected.
+/// Returns the row's context, and that of the static columns if they were selected. They are
+/// copies, because a stored slice would keep the whole response in memory.
 fn context(row: &Row) -> Option<(Bytes, Option<Bytes>)> {
+    let copy = Bytes::copy_from_slice;
     let context = row.raw(place(row, "context")?).filter(|context| !context.is_empty())?;
-    let Some(pair) = context.strip_prefix(&[PAIR]) else { return Some((context.clone(), None)) };
+    let Some(pair) = context.strip_prefix(&[PAIR]) else { return Some((copy(context), None)) };
     let (length, both) = pair.split_first_chunk()?;
     let (own, statics) = both.split_at_checked(u32::from_be_bytes(*length) as usize)?;
-    Some((context.slice_ref(own), Some(context.slice_ref(statics))))
+    Some((copy(own), Some(copy(statics))))
 }
 
 /// The state of a row after a write.
@@ -243,7 +264,7 @@ impl RewrittenWrite {
         if let Some((context, _)) = context(row)
             && (is_expected || are_shown)
         {
-            contexts.remember(self.row.clone(), Seen { context, versions });
+            contexts.remember(self.row.clone(), Seen::of_all(context, versions));
         }
         match used {
             _ if !is_expected && self.is_removal => WriteOutcome::Left(versions),
@@ -267,7 +288,7 @@ impl RewrittenWrite {
         if let Some((context, _)) = context(newest)
             && (versions == 0 || (versions == 1 && is_own))
         {
-            contexts.remember_static(name.clone(), Seen { context, versions });
+            contexts.remember_static(name.clone(), Seen::of_all(context, versions));
         }
         versions
     }

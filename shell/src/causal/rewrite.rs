@@ -4,7 +4,7 @@ use bytes::Bytes;
 use driver::KeyColumn;
 use serde_json::{Map, Value as Json};
 use sql::{
-    Attribute, BatchStatement, Comparison, Delete, InList, Insert, Literal, Missing, Name,
+    Attribute, BatchStatement, Change, Comparison, Delete, InList, Insert, Literal, Missing, Name,
     Qualified, Relation, Select, Selection, Selector, Statement, Subject, Target, Term, TermKind,
     Test, Update,
 };
@@ -110,22 +110,33 @@ impl RewrittenSelect {
 
     /// Returns the read of all versions of one row, or of the static columns of a CQL partition.
     pub(crate) fn of_row(row: &RowName, table: &SiblingsTable) -> Option<Self> {
+        let Ok(Statement::Select(select)) = sql::parse(&row.select(table)?) else { return None };
+        Self::of(&select, table)
+    }
+}
+
+impl RowName {
+    /// Whether this names the static columns of a CQL partition.
+    pub(crate) fn is_static(&self, table: &SiblingsTable) -> bool {
+        self.key.len() < table.key.len()
+    }
+
+    /// Returns the SELECT with which a user sees all versions.
+    pub(crate) fn select(&self, table: &SiblingsTable) -> Option<String> {
         let quoted = |name: &String| Name::new(name).to_string();
         let mut relations = Vec::new();
-        for (column, bytes) in table.key.iter().zip(&row.key) {
+        for (column, bytes) in table.key.iter().zip(&self.key) {
             let value = Value::decode(&column.kind, bytes).ok()?;
             relations.push(format!("{} = {value}", quoted(&column.name)));
         }
         let mut columns = "*".to_owned();
-        if row.key.len() < table.key.len() {
-            let key = table.key[..table.partition].iter().map(|it| &it.name);
+        if self.is_static(table) {
+            let key = table.key[..table.partition].iter().map(|column| &column.name);
             let names: Vec<_> = key.chain(&table.statics).map(quoted).collect();
             columns = format!("DISTINCT {}", names.join(", "));
         }
         let from = format!("{}.{}", quoted(&table.name.keyspace), quoted(&table.name.table));
-        let text = format!("SELECT {columns} FROM {from} WHERE {}", relations.join(" AND "));
-        let Ok(Statement::Select(select)) = sql::parse(&text) else { return None };
-        Self::of(&select, table)
+        Some(format!("SELECT {columns} FROM {from} WHERE {}", relations.join(" AND ")))
     }
 }
 
@@ -173,10 +184,35 @@ impl RewrittenWrite {
         std::iter::once(&self.row).chain(&self.static_row)
     }
 
+    /// Whether the statement is an INSERT.
+    pub(crate) fn is_insert(&self) -> bool {
+        matches!(self.statement, BatchStatement::Insert(_))
+    }
+
     /// Whether the new version keeps columns of an old one. Even an INSERT keeps static columns.
     pub(crate) fn is_update(&self, table: &SiblingsTable) -> bool {
-        let is_insert = matches!(self.statement, BatchStatement::Insert(_));
-        !self.is_removal && (!is_insert || self.row.key.len() < table.key.len())
+        !self.is_removal && (!self.is_insert() || self.row.is_static(table))
+    }
+
+    /// Whether the statement deletes each static column that it names, or sets it to null.
+    pub(crate) fn clears_statics(&self, table: &SiblingsTable) -> bool {
+        let is_regular = |name: &Name| !table.statics.contains(&name.text);
+        let is_whole = |target: &Target| matches!(target, Target::Column(_));
+        let is_null = |term: &Term| term.kind == TermKind::Literal(Literal::Null);
+        match &self.statement {
+            BatchStatement::Insert(insert) => {
+                let mut values = insert.columns.iter().zip(&insert.values);
+                insert.json.is_none()
+                    && values.all(|(name, term)| is_regular(name) || is_null(term))
+            }
+            BatchStatement::Update(update) => update.assignments.iter().all(|assignment| {
+                let clears = matches!(&assignment.change, Change::Set(term) if is_null(term));
+                is_regular(assignment.target.column()) || (clears && is_whole(&assignment.target))
+            }),
+            BatchStatement::Delete(delete) => {
+                delete.targets.iter().all(|target| is_regular(target.column()) || is_whole(target))
+            }
+        }
     }
 
     /// Returns the same write without RETURNING, which needs the permission SELECT.
@@ -234,6 +270,19 @@ pub(crate) fn may_outdate(statement: &BatchStatement, table: &SiblingsTable) -> 
 pub(crate) fn add_context(statement: &mut BatchStatement, context: &Bytes) {
     let (using, _) = clauses(statement);
     using.attributes.push(Attribute::Context(Literal::Blob(context.clone()).into()));
+}
+
+/// Adds `USING CONTEXT null` to an UPDATE or a DELETE of columns that has no context. Returns
+/// whether it is one. Any other write would change its meaning, or needs no context.
+pub(crate) fn add_null_context(statement: &mut BatchStatement) -> bool {
+    let using = match statement {
+        BatchStatement::Update(update) => &mut update.using,
+        BatchStatement::Delete(delete) if !delete.targets.is_empty() => &mut delete.using,
+        _ => return false,
+    };
+    let lacks_context = using.context().is_none();
+    using.attributes.extend(lacks_context.then(|| Attribute::Context(Literal::Null.into())));
+    lacks_context
 }
 
 /// Returns the bind marker in a statement's `USING CONTEXT ?`.

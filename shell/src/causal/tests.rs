@@ -38,7 +38,7 @@ fn row_name(k: i32, c: &str) -> RowName {
 }
 
 fn seen(context: &'static [u8], versions: u32) -> Seen {
-    Seen { context: Bytes::from_static(context), versions }
+    Seen::of_all(Bytes::from_static(context), versions)
 }
 
 /// Builds a result with these columns and rows.
@@ -350,4 +350,37 @@ fn a_statement_of_a_batch_takes_the_context_of_its_row() {
     assert_eq!(sent.matches("CONTEXT 0x01").count(), 1, "{sent}");
     assert!(!sent.contains("RETURNING"), "{sent}");
     assert!(matches!(sql::parse(&sent), Ok(Statement::Batch(_))), "{sent}");
+}
+
+#[test]
+fn only_writes_of_columns_without_a_context_get_the_null_context() {
+    for (text, is_changed) in [
+        ("UPDATE t SET v = 1 WHERE k = 1 AND c IN ('a', 'b')", true),
+        ("UPDATE t USING TTL 5 SET s = 1 WHERE k = 1", true),
+        ("DELETE v FROM t WHERE k = 1 AND c = 'a'", true),
+        ("UPDATE t USING CONTEXT 0x01 SET v = 1 WHERE k = 1 AND c = 'a'", false),
+        ("INSERT INTO t (k, c, s) VALUES (1, 'a', 2)", false),
+        ("DELETE FROM t WHERE k = 1 AND c = 'a'", false),
+        ("DELETE FROM t WHERE k = 1", false),
+    ] {
+        let batch = sql::parse(&format!("BEGIN BATCH {text}; APPLY BATCH"));
+        let Ok(Statement::Batch(mut batch)) = batch else { panic!("{text}") };
+        assert_eq!(add_null_context(&mut batch.statements[0]), is_changed, "{text}");
+        assert_eq!(batch.to_string().contains("CONTEXT null"), is_changed, "{text}");
+    }
+}
+
+#[test]
+fn only_nulls_for_whole_columns_clear_static_columns() {
+    for (text, clears) in [
+        ("DELETE s FROM t WHERE k = 1", true),
+        ("UPDATE t SET v = 1, s = null WHERE k = 1 AND c = 'a'", true),
+        ("INSERT INTO t (k, c, s) VALUES (1, 'a', null)", true),
+        ("DELETE s[1] FROM t WHERE k = 1", false),
+        ("UPDATE t SET s[1] = null WHERE k = 1", false),
+        ("UPDATE t SET v = null, s = 1 WHERE k = 1 AND c = 'a'", false),
+        ("INSERT INTO t (k, s) VALUES (1, 2)", false),
+    ] {
+        assert_eq!(writing(text).unwrap().clears_statics(&table()), clears, "{text}");
+    }
 }

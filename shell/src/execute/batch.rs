@@ -4,13 +4,14 @@
 
 use std::collections::BTreeSet;
 
-use driver::{Answer, ExecuteError, Request, ServerErrorKind};
+use driver::{ExecuteError, Request, ServerErrorKind};
 use futures::future::join_all;
 use sql::{Batch, BatchStatement, Statement};
 use types::Consistency;
 
+use super::first_read::FirstReads;
 use super::statement::Done;
-use super::write::FirstReads;
+use super::write::is_of_existing_row;
 use super::{Shell, ShellError};
 use crate::causal::{
     ChangingCalls, RewrittenWrite, RowName, SiblingsTable, TableName, add_context, as_batch,
@@ -29,12 +30,8 @@ const IN_FLIGHT: usize = 32;
 struct Part {
     /// The text without contexts.
     plain: String,
-    /// The text with contexts, if a row has one. The error says why it cannot be sent.
-    causal: Option<Result<String, String>>,
-    /// Whether it writes only one CQL partition, so that a refusal leaves nothing written.
-    is_atomic: bool,
-    /// Whether a context includes that of static columns, which must not fail the batch.
-    has_pairs: bool,
+    /// The text with contexts, if one of them covers a version.
+    causal: Option<String>,
     rows: BTreeSet<RowName>,
     /// The tables in which it writes rows whose keys the shell cannot tell.
     unnamed: BTreeSet<TableName>,
@@ -58,7 +55,7 @@ impl Shell {
     pub(super) async fn batch(&mut self, batch: Batch, typed: &str) -> Result<Done, ShellError> {
         let mut reads = FirstReads::new(batch.using.consistency());
         let part = self.part(batch, typed.to_owned(), &mut reads).await?;
-        self.send_parts(&[part], typed, &reads).await
+        self.send_parts(&[part], typed, &mut reads).await
     }
 
     /// Sends a write of any number of rows. If they have contexts, it sends one batch for each CQL
@@ -76,10 +73,9 @@ impl Shell {
         let mut parts = Vec::new();
         for statement in partitions {
             let plain = statement.to_string();
-            let part = self.part(as_batch(statement), plain, &mut reads).await?;
-            parts.push(Part { is_atomic: true, ..part });
+            parts.push(self.part(as_batch(statement), plain, &mut reads).await?);
         }
-        self.send_parts(&parts, typed, &reads).await
+        self.send_parts(&parts, typed, &mut reads).await
     }
 
     /// Finds the rows of a batch, and adds their contexts.
@@ -104,12 +100,13 @@ impl Shell {
             for mut statement in rows.into_iter().flatten().chain(unsplit) {
                 if let Some(mut writing) = RewrittenWrite::of(&statement, &table) {
                     writing.takes_context &= takes_contexts;
-                    // Later statements of a batch replace the static version of the first.
-                    writing.static_row.take_if(|it| part.rows.contains(it));
+                    // A later INSERT replaces the batch's static version, so it saves a read.
+                    if writing.is_insert() {
+                        writing.static_row.take_if(|row| part.rows.contains(row));
+                    }
                     if let Some(seen) = self.context_for(&writing, &table, reads).await? {
                         add_context(&mut statement, &seen.context);
-                        has_contexts = true;
-                        part.has_pairs |= seen.is_paired();
+                        has_contexts |= seen.versions > 0 || seen.is_paired();
                     }
                     part.rows.extend(writing.rows().cloned());
                 } else if may_outdate(&statement, &table) {
@@ -119,8 +116,11 @@ impl Shell {
                 batch.statements.extend(room.map(|_| statement));
             }
         }
-        let too_long = || "one statement for each row would make the request too long".to_owned();
-        part.causal = has_contexts.then(|| room.map(|_| batch.to_string()).ok_or_else(too_long));
+        if has_contexts && room.is_none() {
+            let why = "nothing was written, because the request would be too long".to_owned();
+            return Err(ShellError::TooLargeWithContexts { why });
+        }
+        part.causal = has_contexts.then(|| batch.to_string());
         Ok(part)
     }
 
@@ -130,35 +130,42 @@ impl Shell {
         &mut self,
         parts: &[Part],
         typed: &str,
-        reads: &FirstReads,
+        reads: &mut FirstReads,
     ) -> Result<Done, ShellError> {
         reads.permit_write()?;
         if parts.iter().all(|part| part.causal.is_none()) {
-            let sent = self.send(typed.into()).await.inspect(|_| reads.warn_after_write());
-            match &sent {
-                Ok(done) if done.is_unapplied => {}
-                Err(ShellError::Execute(error)) => self.outdate(parts, Some(error)),
+            let sent = self.send(typed.into()).await;
+            match sent {
+                Ok(Done { is_unapplied: true, .. }) => {}
+                Err(ShellError::Execute(error)) => {
+                    self.outdate(parts, Some(&error));
+                    return Err(reads.explain(error));
+                }
                 _ => self.outdate(parts, None),
             }
             return sent;
         }
         let mut done = Done::default();
         let mut warned = BTreeSet::new();
-        let mut refusals = Vec::new();
         let mut written = 0;
         let mut failure = None;
         for chunk in parts.chunks(IN_FLIGHT) {
-            let results = join_all(chunk.iter().map(|part| self.send_part(part))).await;
+            let texts = chunk.iter().map(|part| part.causal.as_deref().unwrap_or(&part.plain));
+            let sending = texts.map(|text| self.session.execute(self.with_settings(text.into())));
+            let results = join_all(sending).await;
             for (part, result) in chunk.chunks(1).zip(results) {
                 self.outdate(part, result.as_ref().err());
                 match result {
-                    Ok((mut answer, refusal)) => {
+                    Ok(mut answer) => {
                         answer.warnings.retain(|warning| warned.insert(warning.clone()));
                         done.take(&answer, &mut self.home);
-                        refusals.extend(refusal);
                         written += 1;
                     }
-                    Err(error) => failure = failure.or(Some(error)),
+                    Err(error) if part[0].causal.is_some() && is_of_size(&error) => {
+                        let why = error.to_string();
+                        failure.get_or_insert(ShellError::TooLargeWithContexts { why });
+                    }
+                    Err(error) => _ = failure.get_or_insert(reads.explain(error)),
                 }
             }
             if failure.is_some() {
@@ -166,34 +173,10 @@ impl Shell {
             }
         }
         let all = parts.len();
-        if let Some(why) = refusals.first() {
-            let share = format!("in {} of {all} partitions, ", refusals.len());
-            let share = if all > 1 { &share } else { "" };
-            warn(&format!(
-                "{share}the write was sent without contexts, so existing rows have siblings: {why}"
-            ));
-        }
-        if written > 0 {
-            reads.warn_after_write();
-        }
         if written > 0 && written < all {
             warn(&format!("the statement failed, but {written} of {all} partitions are written"));
         }
-        failure.map_or(Ok(done), |error| Err(error.into()))
-    }
-
-    /// Sends a part with its contexts. If that is refused, sends it without them, and returns why.
-    async fn send_part(&self, part: &Part) -> Result<(Answer, Option<String>), ExecuteError> {
-        let send = |text: &str| self.session.execute(self.with_settings(text.into()));
-        let refusal = match &part.causal {
-            Some(Ok(text)) => match send(text).await {
-                Err(error) => Some(part.reason_to_resend(&error).ok_or(error)?),
-                Ok(answer) => return Ok((answer, None)),
-            },
-            Some(Err(why)) => Some(why.clone()),
-            None => None,
-        };
-        Ok((send(&part.plain).await?, refusal))
+        failure.map_or(Ok(done), Err)
     }
 
     /// Discards the contexts of the parts' rows, unless the error shows that nothing was written.
@@ -203,31 +186,24 @@ impl Shell {
             && !error.may_have_applied()
             && !error.to_string().contains("partitions are written")
         {
-            return self.refused(error, rows);
+            self.refused(error, rows);
+            // This refusal does not undo the writes to other partitions.
+            if !is_of_existing_row(error) {
+                return;
+            }
+        } else {
+            rows.for_each(|row| self.contexts.forget(row));
         }
-        rows.for_each(|row| self.contexts.forget(row));
         for table in parts.iter().flat_map(|part| &part.unnamed) {
             self.contexts.doubt(table.clone());
         }
     }
 }
 
-impl Part {
-    /// Returns the message of a refusal that wrote nothing, and that the plain text may avoid. If
-    /// it has another cause than a context or the size, the plain text fails too.
-    fn reason_to_resend(&self, error: &ExecuteError) -> Option<String> {
-        let ExecuteError::Server(error) = error else { return None };
-        let says = |start: &str| error.message.starts_with(start);
-        let may_help = match error.kind {
-            // The printed text is valid, but may have too many tokens.
-            ServerErrorKind::Syntax => true,
-            _ if error.message.contains("partitions are written") => false,
-            ServerErrorKind::Invalid if self.is_atomic || self.has_pairs => {
-                !says("an operator has cancelled")
-            }
-            ServerErrorKind::Invalid => says("Batch too large") || says("request of"),
-            _ => false,
-        };
-        may_help.then(|| error.message.clone())
-    }
+/// Whether the server refused a batch that the shell has printed because of its size.
+fn is_of_size(error: &ExecuteError) -> bool {
+    let ExecuteError::Server(error) = error else { return false };
+    // The printed text is valid, but may have too many tokens.
+    error.kind == ServerErrorKind::Syntax
+        || ["Batch too large", "request of"].iter().any(|start| error.message.starts_with(start))
 }

@@ -22,7 +22,7 @@ impl Shell {
             None => String::new(),
         };
         let select = |view: &str| format!("SELECT * FROM system_views.{view}{clause}");
-        let shown = if self.is_typed() && self.output.is_watched() && self.format == Format::Table {
+        let shown = if self.is_typed && self.output.is_watched() && self.format == Format::Table {
             self.last = Some(format!("SHOW CONFLICTS {}", table.unwrap_or_default()));
             self.list_conflicts(select("cluster_conflicts")).await
         } else {

@@ -40,6 +40,20 @@ pub(crate) enum ShellError {
          in which they differ, or repeat a DELETE"
     )]
     UnseenSiblings,
+    /// The same in a script, which does not print the rows that it reads first.
+    #[error(
+        "nothing was written, because a row has siblings that differ: to replace them, first run \
+         {select}; then SET each column in which they differ"
+    )]
+    UnreadSiblings { select: String },
+    /// The server has refused a write that has no context because its first read failed.
+    #[error("{refusal}; the shell could not read the row first: {why}")]
+    Unread { refusal: String, why: String },
+    #[error(
+        "{why}; the shell sends one statement for each row, with its context: write fewer rows at \
+         a time"
+    )]
+    TooLargeWithContexts { why: String },
     #[error("no help on {topic}; HELP lists all topics")]
     NoTopic { topic: String },
     /// LOGIN has no effect, because the node does not ask this client for a login.

@@ -6,7 +6,7 @@ use types::Consistency;
 
 use super::paging::PageSize;
 use super::{Shell, ShellError};
-use crate::command::{Capture, CausalMode, Command, Paging};
+use crate::command::{Capture, Command, Paging};
 use crate::common::print::Expand;
 
 impl Shell {
@@ -23,12 +23,9 @@ impl Shell {
                 self.serial = level.or(self.serial);
                 format!("serial consistency is {}", self.serial.unwrap_or(Consistency::Serial))
             }
-            Command::Causal(mode) => {
-                self.causal = mode.or(self.causal);
-                if mode == Some(CausalMode::Auto) && self.is_typed() {
-                    self.causal = None; // Scripts get AUTO only if they ask for it.
-                }
-                describe_causal(self.causal()).to_owned()
+            Command::Causal(on) => {
+                self.is_causal = on.unwrap_or(self.is_causal);
+                describe_causal(self.is_causal).to_owned()
             }
             Command::Tracing(on) => {
                 self.is_traced = on.unwrap_or(self.is_traced);
@@ -89,16 +86,11 @@ fn on_or_off(is_on: bool) -> &'static str {
     if is_on { "on" } else { "off" }
 }
 
-fn describe_causal(mode: CausalMode) -> &'static str {
-    match mode {
-        CausalMode::On => {
-            "CAUSAL is on: writes replace the versions of a row that you have seen here"
-        }
-        CausalMode::Off => "CAUSAL is off: writes ignore what you have read, and leave siblings",
-        CausalMode::Auto => {
-            "CAUSAL is automatic: writes replace what you have seen, and UPDATE reads an unseen \
-             row first"
-        }
+fn describe_causal(is_on: bool) -> &'static str {
+    if is_on {
+        "CAUSAL is on: writes replace what you have seen, and UPDATE reads an unseen row first"
+    } else {
+        "CAUSAL is off: writes ignore what you have read, and leave siblings"
     }
 }
 

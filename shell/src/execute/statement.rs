@@ -11,9 +11,9 @@ use types::Value;
 use super::paging::Reader;
 use super::{Shell, ShellError};
 use crate::causal::{
-    Read, RewrittenSelect, RewrittenWrite, context_marker, has_in, is_conditional,
+    Read, RewrittenSelect, RewrittenWrite, add_null_context, context_marker, has_in,
+    is_conditional, may_outdate, table_in_batch,
 };
-use crate::command::CausalMode;
 use crate::common::clock::{HumanDuration, now};
 use crate::common::node_names::NodeNames;
 use crate::common::print::{
@@ -101,7 +101,10 @@ impl Shell {
         };
         let bound = self.bind_context(&mut statement)?.then(|| statement.to_string());
         let text = bound.as_deref().unwrap_or(text);
-        let is_causal = self.causal() != CausalMode::Off || showing == Showing::Versions;
+        if !self.is_causal && self.ignore_contexts(&mut statement).await? {
+            return self.send_blind(&statement).await;
+        }
+        let is_causal = self.is_causal || showing == Showing::Versions;
         let table = match table_of(&statement) {
             Some(table) if is_causal => self.catalog.siblings_table(&self.session, table).await?,
             _ => None,
@@ -145,6 +148,42 @@ impl Shell {
         let context = self.shown_context.clone().ok_or(ShellError::NoContextShown)?;
         *marker = Literal::Blob(context).into();
         Ok(true)
+    }
+
+    /// Adds `USING CONTEXT null` to each write that the server would refuse without a context.
+    /// Returns whether there was one.
+    async fn ignore_contexts(&mut self, statement: &mut Statement) -> Result<bool, ShellError> {
+        let mut single = write_of(statement);
+        let writes = match statement {
+            Statement::Batch(batch) => batch.statements.as_mut_slice(),
+            _ => single.as_mut_slice(),
+        };
+        let takes_contexts = !writes.iter().any(is_conditional);
+        let mut is_changed = false;
+        for write in writes {
+            let table = self.catalog.siblings_table(&self.session, table_in_batch(write)).await?;
+            let Some(table) = table else { continue };
+            is_changed |= takes_contexts && add_null_context(write);
+            if may_outdate(write, &table) {
+                self.contexts.doubt(table.name);
+            }
+        }
+        match single {
+            Some(BatchStatement::Update(update)) => *statement = Statement::Update(update),
+            Some(BatchStatement::Delete(delete)) => *statement = Statement::Delete(delete),
+            _ => {}
+        }
+        Ok(is_changed)
+    }
+
+    /// Sends a statement that [`Self::ignore_contexts`] has changed.
+    async fn send_blind(&mut self, statement: &Statement) -> Result<Done, ShellError> {
+        let sent = self.send(statement.to_string().into()).await;
+        // Another client may have created the table again, in another mode.
+        if matches!(&sent, Err(ShellError::Execute(error)) if is_invalid(error)) {
+            self.catalog.clear();
+        }
+        sent
     }
 
     /// Clears cached data that a schema change invalidates.

@@ -1,48 +1,13 @@
-//! Sends writes to siblings tables with their contexts. CAUSAL AUTO first reads a missing context.
+//! Sends a write of one row of a siblings table with its context, and keeps the new context.
 
-use std::collections::BTreeSet;
+use driver::{Answer, ExecuteError, ServerErrorKind};
+use types::ROW_EXISTS;
 
-use driver::{Answer, ExecuteError, Request, Row, ServerErrorKind};
-use sql::Name;
-use types::Consistency;
-
-use super::statement::{Done, is_invalid, note_context, report_metadata};
+use super::first_read::FirstReads;
+use super::statement::{Done, is_invalid, note_context};
 use super::{Shell, ShellError};
-use crate::causal::{
-    Contexts, Recall, RewrittenSelect, RewrittenWrite, RowName, Seen, SiblingsTable,
-};
-use crate::command::CausalMode;
-use crate::common::print::{Printer, harmless_lines};
-use crate::common::screen::{note, warn};
-
-/// What the reads before one statement have found.
-pub(super) struct FirstReads {
-    /// The consistency level that the statement names.
-    level: Option<Consistency>,
-    has_siblings: bool,
-    /// Why a read failed. No further row is read, but a sloppy quorum may take the write.
-    failure: Option<String>,
-    /// The rows that earlier statements of the batch delete.
-    removed: BTreeSet<RowName>,
-}
-
-impl FirstReads {
-    pub(super) fn new(level: Option<Consistency>) -> Self {
-        Self { level, has_siblings: false, failure: None, removed: BTreeSet::new() }
-    }
-
-    pub(super) fn permit_write(&self) -> Result<(), ShellError> {
-        if self.has_siblings { Err(ShellError::UnseenSiblings) } else { Ok(()) }
-    }
-
-    pub(super) fn warn_after_write(&self) {
-        if let Some(why) = &self.failure {
-            warn(&format!(
-                "the write may have left a sibling, because the row could not be read first: {why}"
-            ));
-        }
-    }
-}
+use crate::causal::{RewrittenWrite, RowName, Seen, SiblingsTable};
+use crate::common::print::Printer;
 
 impl Shell {
     /// Sends a single-row write with its stored context, and reports the row's resulting siblings.
@@ -55,19 +20,23 @@ impl Shell {
         let mut used = self.context_for(writing, table, &mut reads).await?;
         reads.permit_write()?;
         let mut sent = self.send_write(writing, used.as_ref()).await;
-        // The static columns must not keep the row from being written. A sibling is reported below.
-        if used.as_ref().is_some_and(Seen::is_paired) && sent.as_ref().is_err_and(is_invalid) {
-            used = self.recalled(&writing.row);
+        // Another client's TRUNCATE voids the static context, which even a new row carries.
+        if let Some(static_row) = &writing.static_row
+            && sent.as_ref().is_err_and(is_of_context)
+        {
+            self.contexts.forget(static_row);
+            reads = FirstReads::new(writing.level);
+            used = self.context_for(writing, table, &mut reads).await?;
+            reads.permit_write()?;
             sent = self.send_write(writing, used.as_ref()).await;
         }
         let answer = match sent {
             Ok(answer) => answer,
             Err(error) => {
                 self.refused(&error, writing.rows());
-                return Err(error.into());
+                return Err(reads.explain(error));
             }
         };
-        reads.warn_after_write();
         let mut done = Done::default();
         done.take(&answer, &mut self.home);
         if writing.is_shown {
@@ -133,124 +102,19 @@ impl Shell {
     ) {
         if is_of_context(error) {
             rows.for_each(|row| self.contexts.forget(row));
+        } else if is_of_existing_row(error) {
+            // Another client has created a row, so the next attempt must read it.
+            rows.for_each(|row| self.contexts.doubt(row.table.clone()));
         }
         if is_invalid(error) {
             self.catalog.clear();
         }
     }
-
-    /// Returns the context to send with a write, if any. CAUSAL AUTO first reads what it updates.
-    pub(super) async fn context_for(
-        &mut self,
-        writing: &RewrittenWrite,
-        table: &SiblingsTable,
-        reads: &mut FirstReads,
-    ) -> Result<Option<Seen>, ShellError> {
-        if !writing.takes_context {
-            return Ok(None);
-        }
-        if self.causal() == CausalMode::Auto {
-            // A DELETE with an outdated context would leave the row.
-            let is_doubtful = matches!(self.contexts.recall(&writing.row), Recall::Doubtful(_));
-            let reads_row = writing.is_update(table) || (writing.is_removal && is_doubtful);
-            for row in writing.rows().skip(usize::from(!reads_row)) {
-                self.read_first(row, table, reads).await?;
-            }
-        }
-        reads.removed.extend(writing.is_removal.then(|| writing.row.clone()));
-        let mut seen = self.recalled(&writing.row);
-        let statics = writing.static_row.as_ref().and_then(|row| self.recalled(row));
-        let Some(statics) = statics else { return Ok(seen) };
-        // The server accepts the static context only beside one of the row. A row that does not
-        // exist has a context too, which replaces no version that the user has not seen.
-        if seen.is_none()
-            && let Some((reading, answer)) = self.read_row(&writing.row, table, reads).await?
-        {
-            let mut unshown = Contexts::new(2);
-            let versions = reading.observe_row(&answer, &writing.row, &mut unshown);
-            if let Recall::Known(found) = unshown.recall(&writing.row)
-                && (versions.is_empty() || reads.removed.contains(&writing.row))
-            {
-                seen = Some(found);
-            }
-        }
-        Ok(seen.map(|seen| seen.paired(&statics)))
-    }
-
-    /// Returns the stored context of a row, if any.
-    fn recalled(&mut self, row: &RowName) -> Option<Seen> {
-        match self.contexts.recall(row) {
-            Recall::Known(seen) | Recall::Doubtful(seen) => Some(seen),
-            Recall::Unknown => None,
-            Recall::Forgotten => {
-                note(&format!(
-                    "the context of this row was evicted, because the shell keeps only {} \
-                     contexts: the write is sent without it",
-                    self.contexts.max()
-                ));
-                None
-            }
-        }
-    }
-
-    /// Reads the versions of a row. A refusal is noted in `reads`, and is not an error.
-    async fn read_row(
-        &mut self,
-        row: &RowName,
-        table: &SiblingsTable,
-        reads: &mut FirstReads,
-    ) -> Result<Option<(RewrittenSelect, Answer)>, ShellError> {
-        let reading = RewrittenSelect::of_row(row, table).filter(|_| reads.failure.is_none());
-        let Some(reading) = reading else { return Ok(None) };
-        let level = reads.level.unwrap_or_else(|| self.session.consistency());
-        let level = if level == Consistency::Any { Consistency::One } else { level };
-        let request = Request::from(reading.text.as_str()).idempotent().at(level);
-        let answer = match self.session.execute(request).await {
-            Ok(answer) => answer,
-            Err(ExecuteError::Server(error)) => {
-                reads.failure = Some(error.message);
-                return Ok(None);
-            }
-            Err(error) => return Err(error.into()),
-        };
-        report_metadata(&answer, &mut self.home);
-        Ok(Some((reading, answer)))
-    }
-
-    /// Reads and shows a row, unless its context is known.
-    async fn read_first(
-        &mut self,
-        row: &RowName,
-        table: &SiblingsTable,
-        reads: &mut FirstReads,
-    ) -> Result<(), ShellError> {
-        if matches!(self.contexts.recall(row), Recall::Known(_)) {
-            return Ok(());
-        }
-        let Some((reading, answer)) = self.read_row(row, table, reads).await? else {
-            return Ok(());
-        };
-        let versions = reading.observe_row(&answer, row, &mut self.contexts);
-        if let [only] = &versions[..] {
-            self.output.screen.say(&old_row(&answer.rows[only.place], reading.appended))?;
-        } else if !versions.is_empty() {
-            reads.has_siblings = true;
-            let page = self.cut(&answer, versions, reading.appended).await;
-            self.output.data(&Printer::new(self.format, self.look()).page(&page))?;
-        }
-        Ok(())
-    }
 }
 
-/// Describes a version, without the columns that the shell has appended.
-fn old_row(row: &Row, appended: usize) -> String {
-    let columns = row.columns().iter().take(row.columns().len().saturating_sub(appended));
-    let values = columns.enumerate().map(|(place, column)| {
-        let value = row.value(place).ok().flatten();
-        let value = value.map_or_else(|| "null".to_owned(), |value| value.to_string());
-        format!("{} = {value}", Name::from(column.name.as_str()))
-    });
-    format!("old row: {}", harmless_lines(&values.collect::<Vec<_>>().join(", ")))
+/// Whether the server refused to update a live row without a context.
+pub(super) fn is_of_existing_row(error: &ExecuteError) -> bool {
+    matches!(error, ExecuteError::Server(error) if error.message.starts_with(ROW_EXISTS))
 }
 
 /// Whether the server rejected a context because it has expired or its table no longer exists.

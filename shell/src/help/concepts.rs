@@ -160,7 +160,7 @@ pub(crate) const CONCEPTS: &[Topic] = &[
     ),
     topic(
         &["SIBLINGS", "SIBLING", "CONTEXT", "VERSION VECTOR", "CONCURRENT WRITE"],
-        "SELECT context(), …;  … USING CONTEXT blob;  CAUSAL [ON|OFF|AUTO];  SHOW SIBLINGS table key",
+        "SELECT context(), …;  … USING CONTEXT blob;  CAUSAL [ON|OFF];  SHOW SIBLINGS table key",
         "Concurrent writes of a row are those whose writers had not read each other's value. A \
          siblings table keeps both versions, called siblings, and SELECT returns each as a row. A \
          version vector in the row records which writes it has seen.\n\

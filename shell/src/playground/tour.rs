@@ -16,7 +16,7 @@ fn lines(nodes: usize) -> [String; 5] {
          WITH conflict = 'siblings';"
             .to_owned(),
         "CAUSAL OFF; INSERT INTO tour.cart (id, items) VALUES (1, {'milk'}); \
-         INSERT INTO tour.cart (id, items) VALUES (1, {'bread'}); CAUSAL AUTO;"
+         INSERT INTO tour.cart (id, items) VALUES (1, {'bread'}); CAUSAL ON;"
             .to_owned(),
         "SELECT * FROM tour.cart WHERE id = 1;".to_owned(),
         "INSERT INTO tour.cart (id, items) VALUES (1, {'bread', 'milk'});".to_owned(),
@@ -48,7 +48,7 @@ mod tests {
         let mut pending = Pending::default();
         let items: Vec<_> = lines(3).iter().flat_map(|line| pending.push(line).unwrap()).collect();
         assert_eq!(items.len(), 8);
-        assert_eq!(items[5], "CAUSAL AUTO", "the tour restores the mode of a prompt");
+        assert_eq!(items[5], "CAUSAL ON", "the tour restores the default");
         assert!(pending.is_empty());
         for item in items {
             match Command::parse(&item) {

@@ -26,6 +26,7 @@ const SETUP: &str = "
     INSERT INTO shop.carts (who, n) VALUES ('ann', 1);
     CREATE ROLE ann WITH LOGIN = true AND PASSWORD = 'h4rd:to-guess';
     GRANT SELECT ON shop.carts TO ann; GRANT MODIFY ON shop.carts TO ann;
+    CREATE TABLE shop.inbox (k int PRIMARY KEY, n int); GRANT MODIFY ON shop.inbox TO ann;
     GRANT SELECT ON shop.log TO ann;";
 
 #[test]
@@ -129,6 +130,10 @@ fn work_with_few_rights(user: &User) -> Result<()> {
     user.run(&ann("SELECT * FROM shop.carts; UPDATE shop.carts SET n = 2 WHERE who = 'ann'"))?;
     let rows = user.run(&(ann("SELECT n FROM shop.carts") + " --format csv"))?;
     assert_eq!(rows.split_whitespace().collect::<Vec<_>>(), ["n", "2"]);
+    // A role that cannot read a row can create it, but not replace it.
+    let update = |n| ann(&format!("UPDATE shop.inbox SET n = {n} WHERE k = 1"));
+    user.run(&update(1))?;
+    user.refused(&update(2), 1, "the shell could not read the row first")?;
     user.run(&ann("DESCRIBE shop.carts; TRACING ON; SELECT * FROM shop.log"))?;
     user.run(&ann("COPY shop.carts TO 'carts.csv'; COPY shop.carts FROM 'carts.csv'"))?;
     user.run("seq 5000 > log.csv")?;

@@ -29,27 +29,22 @@ fn writes_and_imports_replace_the_old_rows() -> Result<()> {
     let file = home.path().join("t.csv");
     fs::write(&file, "1,1,2,b,x\n1,3,2,c,x\n")?;
     let copy = format!("COPY t FROM '{}'", file.display());
-    let auto = "CAUSAL AUTO";
     let read = "SELECT * FROM t";
     let update = "UPDATE t SET v = 'b' WHERE k = 1 AND";
     let delete = "DELETE FROM t WHERE k = 1 AND c = 1";
     let insert = "INSERT INTO t (k, c, v, s) VALUES (1, 1, 'b', 2)";
     for (first, write, wanted) in [
-        (auto, &*format!("{update} c = 1"), "b,w a,w 1,1"),
-        (auto, &format!("{update} c IN (2, 3)"), "a,w b,w b, 1,1"),
-        (auto, "DELETE v FROM t WHERE k = 1 AND c = 2", "a,w ,w 1,1"),
-        (auto, "UPDATE t SET s = 2 WHERE k = 1", "a,w a,w 1,2"),
+        ("", &*format!("{update} c = 1"), "b,w a,w 1,1"),
+        ("", &format!("{update} c IN (2, 3)"), "a,w b,w b, 1,1"),
+        ("", "DELETE v FROM t WHERE k = 1 AND c = 2", "a,w ,w 1,1"),
+        ("", "UPDATE t SET s = 2 WHERE k = 1", "a,w a,w 1,2"),
         (read, "UPDATE t SET v = 'b', s = 2 WHERE k = 1 AND c IN (1, 2, 1)", "b,w b,w 1,2"),
         (read, &format!("BEGIN BATCH {update} c IN (1, 2); APPLY BATCH"), "b,w b,w 1,1"),
         (read, r#"INSERT INTO t JSON '{"K": 1, "c": "2", "v": "b"}' DEFAULT UNSET"#, "a,w b,w 1,1"),
         (read, "INSERT INTO t (k, c, v) VALUES (1, 1, 'b'), (1, 2, 'c')", "b, c, 1,1"),
-        (auto, &format!("BEGIN BATCH {delete}; {insert}; APPLY BATCH"), "b, a,w 1,2"),
+        ("", &format!("BEGIN BATCH {delete}; {insert}; APPLY BATCH"), "b, a,w 1,2"),
         (read, &format!("TRUNCATE other; {update} c = 1"), "b,w a,w 1,1"),
-        (
-            read,
-            &format!("{auto}; {copy} WITH REPLACE = true; {delete}; {update} c = 2"),
-            "b,w c,x 1,2",
-        ),
+        (read, &format!("{copy} WITH REPLACE = true; {delete}; {update} c = 2"), "b,w c,x 1,2"),
         (read, &format!("UPDATE t SET w = 'x' WHERE c = 1 ALLOW FILTERING; {delete}"), "a,w 1,1"),
         ("", &format!("{copy} WITH REPLACE = true"), "b,x a,w c,x 1,2"),
         ("", &format!("{copy} WITH REPLACE = true AND SKIPCOLS = 'w'"), "b,w a,w c, 1,2"),
@@ -61,10 +56,9 @@ fn writes_and_imports_replace_the_old_rows() -> Result<()> {
     }
 
     shell(FILL)?;
-    ensure!(shell(&format!("{update} c = 1"))?.stderr.contains("row now has 2 siblings"));
+    ensure!(shell(&format!("CAUSAL OFF; {update} c = 1"))?.stderr.contains("row has 2 siblings"));
     let before = stored()?;
-    let refused =
-        run_on(node, &[&options[..], &[&*format!("{auto}; {update} c IN (1, 2)")]].concat())?;
+    let refused = run_on(node, &[&options[..], &[&*format!("{update} c IN (1, 2)")]].concat())?;
     ensure!(!refused.status.success() && refused.stderr.contains("nothing was written"));
     assert_eq!(stored()?, before);
 
@@ -93,12 +87,12 @@ fn writes_and_imports_replace_the_old_rows() -> Result<()> {
 
     let script = home.path().join("script.cql");
     fs::write(&script, format!("{update} c = 3;"))?;
-    ask(&mut prompt, auto)?;
     let seen = ask(&mut prompt, &format!("SOURCE '{}'", script.display()))?;
-    ensure!(seen.contains("row now has 2 siblings"), "{seen}");
+    ensure!(!seen.contains("old row") && !seen.contains("sibling"), "{seen}");
+    assert_eq!(stored()?, "e,x b,w b, 1,2");
 
     shell("ALTER TABLE t ADD l list<int> STATIC")?;
-    shell(&format!("{auto}; UPDATE t SET v = 'd', l = l + [7] WHERE k = 1 AND c IN (1, 2)"))?;
+    shell(&format!("UPDATE t SET v = 'd', l = l + [7] WHERE k = 1 AND c IN (1, 2)"))?;
     assert_eq!(shell("SELECT DISTINCT k, l FROM t")?.stdout, "k,l\n1,[7]\n");
     cluster.finish()
 }
@@ -120,16 +114,23 @@ fn an_update_with_in_writes_each_partition_or_says_why_not() -> Result<()> {
     ensure!(!failed.status.success() && failed.stderr.contains("2 of 3 partitions are written"));
     shell("INSERT INTO other (k, l) VALUES (2, ['c'])")?;
     let said = update("m = null")?;
-    ensure!(said.status.success() && said.stderr.contains("in 1 of 3 partitions"), "{said:?}");
+    ensure!(!said.status.success() && said.stderr.contains("2 of 3 partitions are"), "{said:?}");
+    assert_eq!(shell("SELECT k FROM other WHERE k = 2")?.stdout, "k\n2\n2\n");
 
-    // The first batch exceeds the node's limit, and the second is not even built.
+    // New rows need no contexts. With them, the first batch exceeds the node's limit, and the
+    // second is not even built.
     let keys = (0..150).map(|c| c.to_string()).collect::<Vec<_>>().join(", ");
     for (k, bytes, why) in [(1, 30_000, "Batch too large"), (2, 60_000, "too long")] {
-        let update = |v: &str| format!("UPDATE t SET v = '{v}' WHERE k = {k} AND c IN ({keys})");
-        let read = format!("SELECT c FROM t WHERE k = {k}");
-        let said = shell(&format!("{}; {read}; {}", update(""), update(&"x".repeat(bytes))))?;
-        ensure!(said.status.success() && said.stderr.contains(why), "{}", said.stderr);
-        assert_eq!(shell(&read)?.stdout.lines().count(), 1 + 2 * 150);
+        let update = |letter: &str| {
+            let v = letter.repeat(bytes);
+            shell(&format!("UPDATE t SET v = '{v}' WHERE k = {k} AND c IN ({keys})"))
+        };
+        ensure!(update("x")?.status.success());
+        let said = update("y")?;
+        ensure!(!said.status.success() && said.stderr.contains(why), "{}", said.stderr);
+        ensure!(said.stderr.contains("write fewer rows at a time"), "{}", said.stderr);
+        let stored = shell(&format!("SELECT v FROM t WHERE k = {k}"))?.stdout;
+        ensure!(stored.lines().count() == 1 + 150 && !stored.contains('y'));
     }
     cluster.finish()
 }
@@ -141,19 +142,22 @@ fn the_writes_of_another_client_are_neither_lost_nor_hidden() -> Result<()> {
     let mut shell = person(&cluster.addresses()[0].to_string(), home.path())?;
     let mut other = cluster.nodes()[0].client()?;
     let insert = |c| format!("INSERT INTO app.t (k, c, v, s) VALUES (1, {c}, 'own', {c});");
+    let delete = |c| format!("DELETE FROM app.t WHERE k = 1 AND c = {c};");
+    let theirs = |c| format!("UPDATE app.t SET v = 'theirs' WHERE k = 1 AND c = {c} IF EXISTS");
+    let set_static = "UPDATE app.t SET s = 9 WHERE k = 1 IF EXISTS";
     for (theirs, line, wanted) in [
-        ("", "CAUSAL ON".to_owned(), ""),
         ("", insert(1), ""),
-        ("UPDATE app.t SET s = 9 WHERE k = 1 IF EXISTS", insert(2), "now have 2 siblings"),
+        (set_static, insert(2), "now have 2 siblings"),
         ("TRUNCATE app.t", insert(3), "(done"),
         ("", "SELECT * FROM app.t;".to_owned(), "(1 row"),
         ("TRUNCATE app.t", insert(4), "(done"),
+        ("TRUNCATE app.t", insert(5), "(done"),
+        (&theirs(5), delete(5), "row still has 1 version"),
+        ("", insert(6), "(done"),
         ("", "INSERT INTO app.t (k, c) VALUES (1 + 1, 1);".to_owned(), "(done"),
-        (
-            "UPDATE app.t SET v = 'theirs' WHERE k = 1 AND c = 4 IF EXISTS",
-            "DELETE FROM app.t WHERE k = 1 AND c = 4;".to_owned(),
-            "row still has 1 version",
-        ),
+        (&theirs(6), delete(6), "old row: k = 1, c = 6, s = 6, v = 'theirs'"),
+        ("", "SELECT * FROM app.t;".to_owned(), "(2 rows"),
+        (set_static, "UPDATE app.t SET s = 7 WHERE k = 1;".to_owned(), "now has 2 siblings"),
     ] {
         if !theirs.is_empty() {
             other.run(theirs)?;
@@ -172,8 +176,8 @@ fn random_sessions_of_one_person_leave_no_siblings() -> Result<()> {
     let mut random = TestRng::new("the sessions");
     for session in 0..30 {
         let keys = [2 * session, 2 * session + 1];
-        let mut model = Model { is_auto: session % 3 > 0, ..Model::default() };
-        let mut lines = vec![format!("CAUSAL {}", if model.is_auto { "AUTO" } else { "ON" })];
+        let mut model = Model::default();
+        let mut lines = Vec::new();
         while lines.len() < 30 {
             let mut next = model.clone();
             let line = next.statement(&mut random, keys, lines.len());
@@ -204,7 +208,6 @@ type Key = (usize, Option<usize>);
 /// The table `t` without siblings, and what the manual says that the shell has seen of it.
 #[derive(Clone, Default)]
 struct Model {
-    is_auto: bool,
     /// The values of `v` and `w`, or of `s`.
     rows: BTreeMap<Key, (usize, Option<usize>)>,
     seen: BTreeSet<Key>,
@@ -262,7 +265,7 @@ impl Model {
                         "BEGIN BATCH {text}; {}; APPLY BATCH",
                         self.write(random, k, n + 100)
                     ),
-                    7 if self.is_auto => text.replace("AND c = ", "AND c = 0 + "),
+                    7 => text.replace("AND c = ", "AND c = 0 + "),
                     _ => text,
                 };
                 if !is_true {
@@ -310,7 +313,7 @@ impl Model {
                 format!("UPDATE t SET s = {n} WHERE k = {k}")
             }
             6 => {
-                self.touch(key, self.is_auto);
+                self.touch(key, true);
                 self.rows.entry(key).and_modify(|row| row.1 = None);
                 format!("DELETE w FROM t {row}")
             }
@@ -334,7 +337,7 @@ impl Model {
     }
 
     fn update(&mut self, key: Key, n: usize) {
-        self.touch(key, self.is_auto);
+        self.touch(key, true);
         self.rows.entry(key).or_default().0 = n;
     }
 
