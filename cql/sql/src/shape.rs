@@ -185,7 +185,7 @@ mod tests {
 
     #[test]
     fn statements_that_differ_in_values_have_one_shape_and_others_do_not() {
-        let cases: [(&str, &[&str]); 9] = [
+        let cases: [(&str, &[&str]); 10] = [
             (
                 "SELECT v FROM k.t WHERE a = ? LIMIT ?",
                 &[
