@@ -9,8 +9,9 @@ pub(crate) const CONCEPTS: &[Topic] = &[
         "DELETE FROM table [WHERE relations] ALLOW FILTERING;  UPDATE table SET … [WHERE \
          relations] ALLOW FILTERING;  INSERT INTO table (column, …) SELECT …",
         "The shell reads the rows that match, and writes each by its key. At a prompt, it first \
-         counts them and asks. DELETE and UPDATE skip a row that changes meanwhile, and warn. \
-         These statements are not atomic, but they are safe to repeat.",
+         counts them and asks. An UPDATE can copy a column, as in SET label = name. Rows keep \
+         their expiries, unless you give USING TTL. A statement fails if it skips a row, such as \
+         one that changes meanwhile. It is not atomic, but it is safe to repeat.",
     ),
     topic(
         &["CHANGES", "CHANGE STREAM", "CDC"],
