@@ -88,11 +88,12 @@ pub(super) fn of_write(error: &WriteError, table: &Table, progress: Progress) ->
         | WriteError::Outdated => ErrorKind::Overloaded,
         WriteError::Damaged => ErrorKind::Server,
     };
+    // Drivers recognize a partial write by the last words.
     let progress = match partitions {
         0 | 1 => String::new(),
         _ if *error == WriteError::Invalid(RowError::RowExists) => format!(
             "; this CQL partition is unchanged, but other partitions may be written ({done} of \
-             {partitions} are)"
+             {partitions} partitions are written)"
         ),
         _ => format!(" ({done} of {partitions} partitions are written)"),
     };
