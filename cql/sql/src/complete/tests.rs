@@ -42,7 +42,7 @@ fn keywords_follow_the_grammar_and_the_case_of_the_writer() {
         ("SELECT * FROM carts ALLOW |", "FILTERING"),
         ("INSERT INTO carts (who) VALUES ('a') USING |", "CONTEXT"),
         ("INSERT INTO carts (who) VALUES ('a') USING EX|", "EXPIRY"),
-        ("UPDATE carts USING EXPIRY null |", "SET"),
+        ("UPDATE carts USING EXPIRY null S|", "SET"),
         ("UPDATE carts S|", "SET"),
         ("UPDATE carts SET items = {'a'} |", "WHERE"),
         ("UPDATE carts SET items = {'a'} WHERE who = 'a' IF |", "EXISTS"),
