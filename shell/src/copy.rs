@@ -16,6 +16,7 @@
 //!
 //! [`bulk`] uses the same reader and writer for statements such as `INSERT … SELECT`.
 
+mod binding;
 mod bulk;
 mod columns;
 mod counters;
@@ -26,6 +27,7 @@ mod dump;
 mod encoding;
 mod error;
 mod escapes;
+mod expiry;
 mod export;
 mod failures;
 mod feed;

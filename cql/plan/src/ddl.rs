@@ -12,6 +12,7 @@ mod keyspace;
 mod kind;
 mod options;
 mod property;
+mod redefine;
 mod replication;
 mod static_columns;
 mod storage;

@@ -151,7 +151,8 @@ const HINTS: &[(&str, &str)] = &[
     (", ^ ADD | , ^ DROP", "write ADD a int, b text or DROP a, b"),
     (
         "TABLE … ^ MODIFY | TABLE … ^ CHANGE | ALTER COLUMN ^",
-        "a column cannot be redefined: ADD another, copy the values, then DROP this one",
+        "a column cannot be redefined: ADD another, fill it in `starling shell` with UPDATE t SET \
+         b = CAST(a AS type) ALLOW FILTERING, then DROP this one",
     ),
     (
         "RENAME ^ TO | <start> ^ RENAME",

@@ -175,7 +175,7 @@ impl Table {
                 Scope::Rows,
             )
         } else {
-            self.insert(&inserted, None, None)
+            self.insert(&inserted, None, &[])
         };
         let markers = match session.prepare(&text).await {
             Ok(prepared) => prepared.markers().to_vec(),
@@ -258,19 +258,17 @@ impl Table {
         key.collect::<Vec<_>>().join(" AND ")
     }
 
-    /// Builds an INSERT of these columns. If `attribute` is given, the last marker is its value.
+    /// Builds an INSERT of these columns. The last markers are the values of `attributes`.
     pub(crate) fn insert(
         &self,
         columns: &[Column],
         ttl: Option<u32>,
-        attribute: Option<&str>,
+        attributes: &[&str],
     ) -> String {
         let markers = vec!["?"; columns.len()].join(", ");
-        let attributes = [
-            ttl.map(|seconds| format!("TTL {seconds}")),
-            attribute.map(|name| format!("{name} ?")),
-        ];
-        let attributes: Vec<String> = attributes.into_iter().flatten().collect();
+        let ttl = ttl.map(|seconds| format!("TTL {seconds}"));
+        let marked = attributes.iter().map(|name| format!("{name} ?"));
+        let attributes: Vec<String> = ttl.into_iter().chain(marked).collect();
         let using = if attributes.is_empty() {
             String::new()
         } else {
@@ -428,13 +426,13 @@ mod tests {
             "SELECT \"a\", \"b\", \"V w\" FROM \"k\".\"t\" WHERE \"a\" = ? AND \"b\" = ?"
         );
         assert_eq!(
-            table.insert(&columns[..2], Some(7), Some("CONTEXT")),
+            table.insert(&columns[..2], Some(7), &["CONTEXT"]),
             "INSERT INTO \"k\".\"t\" (\"a\", \"b\") VALUES (?, ?) USING TTL 7 AND CONTEXT ?"
         );
         for statement in [
             table.select_range(&columns, &[&table.token()], Scope::Statics),
-            table.insert(&columns, None, Some("CONTEXT")),
-            table.insert(&columns, Some(7), Some("TIMESTAMP")),
+            table.insert(&columns, None, &["CONTEXT"]),
+            table.insert(&columns, Some(7), &["TIMESTAMP"]),
         ] {
             sql::parse(&statement).unwrap_or_else(|error| panic!("{statement}: {error}"));
         }

@@ -6,11 +6,17 @@
 //! ```
 //!
 //! Invariants: only a bounded number of pages is in memory, and each statement is safe to repeat.
-//! A statement that stops early prints how many rows it has changed.
+//! A statement that stops early or skips a row fails, and prints how many rows it has changed.
 
+mod assignable;
+mod expiries;
 mod filtered;
 mod insert;
+mod key_set;
 mod query;
+mod query_feed;
+mod row_write;
+mod tally;
 
 use std::fmt::Display;
 use std::io::{self, Write as _};
@@ -26,7 +32,7 @@ use super::options::ATTEMPTS;
 use crate::common::print::{count_of_rows, harmless_lines};
 use crate::common::retry::Retries;
 use crate::common::table::Table;
-use query::Query;
+use query::{Match, Query};
 
 const RETRIES: Retries = Retries::new(ATTEMPTS);
 
@@ -54,6 +60,13 @@ pub(crate) enum BulkError {
     /// The count at a prompt was 0. `run` reports this as a success.
     #[error("0 rows match, so nothing was changed")]
     NoRows,
+    #[error("{summary}, but other rows matched too; the statement is safe to repeat")]
+    Incomplete { summary: String },
+    #[error(
+        "could not copy {}: see {file} for the reason of each\nfirst failure: {first}",
+        count_of_rows(*failed)
+    )]
+    NotCopied { failed: u64, file: String, first: String },
     #[error("cannot write the row {key}: {error}")]
     Write { key: String, error: ExecuteError },
     #[error(transparent)]
@@ -70,7 +83,7 @@ impl BulkRunner<'_> {
         let table = self.table(bulk.table()).await?;
         let outcome = match bulk {
             Bulk::Delete(delete) => filtered::delete(self, &table, delete).await,
-            Bulk::Update(update) => filtered::update(self, &table, update).await,
+            Bulk::Update { update, copies } => filtered::update(self, &table, update, copies).await,
             Bulk::Insert { table: name, columns, select } => {
                 insert::insert(self, &table, name, &columns, *select).await
             }
@@ -94,17 +107,18 @@ impl BulkRunner<'_> {
         Ok(table)
     }
 
-    /// At a prompt, counts the rows and asks a question such as `Delete 3 rows from t?`. Returns
-    /// the count.
+    /// At a prompt, counts the rows that pass a test, and asks a question such as `Delete 3 rows
+    /// of t?`. Returns the count.
     async fn confirm(
         self,
         query: &Query<'_>,
+        passes: fn(&Match) -> bool,
         question: impl Fn(&str) -> String,
     ) -> Result<Option<u64>, BulkError> {
         if !self.asks {
             return Ok(None);
         }
-        let rows = query.count(|_| true).await?;
+        let rows = query.count(passes).await?;
         if rows == 0 {
             return Err(BulkError::NoRows);
         }

@@ -120,6 +120,8 @@ pub(crate) enum CopyError {
     State { state: String, why: String },
     #[error("{}: {error}", path.display())]
     File { path: PathBuf, error: io::Error },
+    #[error("cannot use a temporary file in {}: {error}; set TMPDIR", directory.display())]
+    Temporary { directory: PathBuf, error: io::Error },
     #[error(transparent)]
     Output(io::Error),
     #[error(transparent)]

@@ -9,10 +9,12 @@
 //! are not overwritten.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use bytes::Bytes;
 
 use super::CopyError;
+use super::expiry::Expiries;
 use super::frontier::FilePosition;
 use super::input::{Record, line_ends};
 use super::options::Options;
@@ -34,6 +36,8 @@ pub(super) struct Line {
     /// Its values, in the order of the layout.
     pub(super) values: Vec<Option<Bytes>>,
     pub(super) context: Option<Bytes>,
+    /// When the row and its values expire, if each row has its own expiries.
+    pub(super) expiries: Option<Arc<Expiries>>,
     /// Whether an earlier COPY reported the row as failed. It may have been written anyway.
     pub(super) was_refused: bool,
     /// Whether that COPY may have added the row's counters.
@@ -148,7 +152,15 @@ impl Feed {
         match self.records.layout.decode(&text, fields) {
             Ok(Decoded { values, context, was_refused, may_have_counted }) => {
                 let time_us = self.begin.time_us.saturating_add_unsigned(row);
-                let line = Line { text, values, context, was_refused, may_have_counted, time_us };
+                let line = Line {
+                    text,
+                    values,
+                    context,
+                    expiries: None,
+                    was_refused,
+                    may_have_counted,
+                    time_us,
+                };
                 let bytes = line.bytes();
                 Content::Rows(vec![line], bytes)
             }

@@ -26,6 +26,17 @@ pub(super) enum Versions {
     Newest,
 }
 
+/// How an import treats expiries.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum ExpiryRule {
+    /// The TTL applies to the rows that are written. A row that is already present stays as it is.
+    Written,
+    /// The TTL also applies to the rows that are already present.
+    Renewed,
+    /// Each row has its own expiries, which also apply if it is already present.
+    OfRows,
+}
+
 /// The options after WITH.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Options {
@@ -74,6 +85,8 @@ pub(super) struct Options {
     pub(super) batch_rows: NonZeroUsize,
     /// The TTL of written rows, in seconds.
     pub(super) ttl: Option<u32>,
+    /// Only `INSERT … SELECT` sets this.
+    pub(super) expiry_rule: ExpiryRule,
     /// The names and values of the options that the command has.
     pub(super) given: Vec<(String, String)>,
 }
@@ -266,6 +279,7 @@ impl Options {
             chunk_rows: CHUNK_ROWS,
             batch_rows: BATCH_ROWS,
             ttl: None,
+            expiry_rule: ExpiryRule::Written,
             given: Vec::new(),
         }
     }

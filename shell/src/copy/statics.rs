@@ -53,7 +53,8 @@ impl<'a> StaticWriter<'a> {
             let has_value = cells().any(|(role, value)| *role == Role::Static && value.is_some());
             if has_value && (keeps_equal || versions.iter().all(|it| it.values != values)) {
                 let context = line.context.clone();
-                versions.push(Line { text: Vec::new(), values, context, ..*line });
+                let expiries = line.expiries.clone();
+                versions.push(Line { text: Vec::new(), values, context, expiries, ..*line });
             }
         }
         versions

@@ -14,7 +14,9 @@
 //! comes from another cluster, it is omitted, and all existing versions remain.
 //!
 //! With REPLACE = true, the first write carries the context of the live versions, if one of them is
-//! not in the file.
+//! not in the file. So does that of `INSERT … SELECT`, if the row is present with other expiries.
+
+use std::fmt::Write as _;
 
 use bytes::Bytes;
 use driver::{BindError, ConflictMode, ExecuteError, Prepared, Request, Row, ServerErrorKind};
@@ -22,12 +24,14 @@ use types::{Consistency, Value};
 use uuid::Uuid;
 
 use super::CopyError;
+use super::binding::Binding;
+use super::expiry::{Expiry, ExpiryUpdate};
 use super::feed::Line;
 use super::lookup::Lookup;
-use super::options::Options;
+use super::options::{ExpiryRule, Options};
 use super::record::Layout;
 use crate::common::retry::{Retries, is_transient};
-use crate::common::table::{Column, Role, Scope, Table};
+use crate::common::table::{Column, Role, Scope, Table, quoted};
 
 /// Writes some columns of the file to the table.
 pub(super) struct Writer<'a> {
@@ -37,7 +41,9 @@ pub(super) struct Writer<'a> {
     insert: Prepared,
     /// The statements that only siblings tables need.
     siblings: Option<Siblings>,
-    /// Whether the last marker of `insert` is the write timestamp.
+    /// Writes the values that do not expire with their row.
+    update: Option<(ExpiryUpdate, Prepared)>,
+    /// Whether the marker after the values of `insert` is the write timestamp.
     has_timestamp: bool,
     /// The written columns, each with its index in a row of the file.
     columns: Vec<(usize, Column)>,
@@ -49,11 +55,15 @@ pub(super) struct Writer<'a> {
 
 struct Siblings {
     insert_with_context: Prepared,
+    /// If versions can be replaced, it continues with their context, their count and the expiries.
     select: Prepared,
-    /// The number of table columns in both. REPLACE appends those that the file lacks.
+    /// The number of table columns in both. If versions can be replaced, the columns that the file
+    /// lacks come last.
     width: usize,
-    /// Whether the live versions are replaced. `select` then ends with their context and count.
+    /// Whether live versions are replaced if they have other values.
     replaces: bool,
+    /// Whether they are replaced if they have other expiries.
+    renews: bool,
 }
 
 /// Whether rows may already be in the table before they are written.
@@ -130,30 +140,66 @@ impl<'a> Writer<'a> {
         let columns = columns.filter(|(_, it)| is_written(it.role) && !table.is_counter(it));
         let columns: Vec<_> = columns.collect();
         let written: Vec<Column> = columns.iter().map(|(_, column)| column.clone()).collect();
+        let expiry = (options.expiry_rule == ExpiryRule::OfRows).then_some("EXPIRY");
+        let prepare_insert = async |columns: &[Column], attribute: Option<&str>| {
+            let attributes: Vec<&str> = attribute.into_iter().chain(expiry).collect();
+            let text = table.insert(columns, options.ttl, &attributes);
+            session.prepare(&text).await.map(Prepared::routed)
+        };
+        let values = columns.iter().filter(|(_, column)| !column.role.is_key());
         let siblings = if table.keeps_siblings() {
             let replaces = options.replaces;
+            let renews = options.expiry_rule != ExpiryRule::Written;
             let is_kept = |column: &&Column| {
-                replaces
+                (replaces || renews)
                     && is_written(column.role)
                     && written.iter().all(|it| it.name != column.name)
             };
             let kept = table.columns.iter().filter(is_kept);
             let all: Vec<Column> = written.iter().chain(kept).cloned().collect();
-            let insert = table.insert(&all, options.ttl, Some("CONTEXT"));
-            let more = if replaces { ", context(), sibling_count()" } else { "" };
+            let mut more = String::new();
+            if replaces || renews {
+                more.push_str(", context(), sibling_count()");
+            }
+            if expiry.is_some() {
+                more.push_str(", expiry()");
+                for (_, column) in values.clone() {
+                    write!(more, ", expiry({})", quoted(&column.name))
+                        .expect("writing to a String cannot fail");
+                }
+            }
             Some(Siblings {
-                insert_with_context: session.prepare(&insert).await?.routed(),
-                select: session.prepare(&table.select_row(&all, more, scope)).await?.routed(),
+                insert_with_context: prepare_insert(&all, Some("CONTEXT")).await?,
+                select: session.prepare(&table.select_row(&all, &more, scope)).await?.routed(),
                 width: all.len(),
                 replaces,
+                renews,
             })
         } else {
             None
         };
         let time = has_timestamp.then_some("TIMESTAMP");
-        let insert = session.prepare(&table.insert(&written, options.ttl, time)).await?.routed();
-        let retries = Retries::new(options.attempts_max);
-        Ok(Self { lookup, name, insert, siblings, has_timestamp, columns, key, scope, retries })
+        let insert = prepare_insert(&written, time).await?;
+        let attribute = time.or(siblings.as_ref().map(|_| "CONTEXT"));
+        let mut update = None;
+        if expiry.is_some()
+            && let Some(statement) = ExpiryUpdate::new(table, values.cloned().collect(), attribute)
+        {
+            let prepared = session.prepare(&statement.text).await?.routed();
+            update = Some((statement, prepared));
+        }
+        Ok(Self {
+            lookup,
+            name,
+            insert,
+            siblings,
+            update,
+            has_timestamp,
+            columns,
+            key,
+            scope,
+            retries: Retries::new(options.attempts_max),
+        })
     }
 
     /// Returns the indexes of the key columns in a row.
@@ -168,24 +214,24 @@ impl<'a> Writer<'a> {
 
     /// Returns the replicas of a row.
     pub(super) fn replicas(&self, row: &Line) -> Vec<Uuid> {
-        self.lookup.session.replicas_of(self.name, &self.insert, &self.values(row))
+        let mut values = self.values(&row.values);
+        values.resize(self.insert.markers().len(), None);
+        self.lookup.session.replicas_of(self.name, &self.insert, &values)
     }
 
-    /// Returns the bind values of a row's INSERT.
-    fn values(&self, row: &Line) -> Vec<Option<Bytes>> {
-        let mut values: Vec<_> =
-            self.columns.iter().map(|(place, _)| row.values[*place].clone()).collect();
-        if self.has_timestamp {
-            values.push(Some(Bytes::copy_from_slice(&row.time_us.to_be_bytes())));
-        }
-        values
+    /// Picks the written columns from the values of a row.
+    fn values(&self, row: &[Option<Bytes>]) -> Vec<Option<Bytes>> {
+        self.columns.iter().map(|(place, _)| row[*place].clone()).collect()
     }
 
     /// Writes units as one batch. If the batch is rejected, writes them one by one.
     pub(super) async fn write_all(&self, units: &[&[Line]]) -> Vec<UnitOutcome> {
-        let sent = self.retries.of(|| {
-            let rows = units.iter().flat_map(|rows| *rows).map(|row| self.values(row));
-            self.lookup.session.execute_rows(&self.insert, rows.collect())
+        let sent = self.retries.of(|| async {
+            let mut writes = Vec::new();
+            for row in units.iter().flat_map(|rows| *rows) {
+                writes.extend(self.requests(row, None, &[])?);
+            }
+            self.lookup.session.execute_batch(writes).await
         });
         let error = match sent.await {
             Ok(()) => None,
@@ -230,7 +276,7 @@ impl<'a> Writer<'a> {
 
     /// Keeps the live versions of that read's result.
     fn living(&self, siblings: &Siblings, mut versions: Vec<Row>) -> Vec<Row> {
-        if siblings.replaces {
+        if siblings.replaces || siblings.renews {
             // An absent row is returned too, for its context.
             versions.retain(|it| !matches!(it.value(siblings.width + 1), Ok(Some(Value::Int(0)))));
         }
@@ -282,23 +328,78 @@ impl<'a> Writer<'a> {
         Ok(left.iter().any(|version| rows.iter().any(|row| self.is_equal(version, row))))
     }
 
-    fn request(
+    /// Whether a version has the expiries of an equal row. A TTL gives later ones in each run.
+    fn has_expiries(&self, siblings: &Siblings, version: &Row, row: &Line) -> bool {
+        let Some(expiries) = &row.expiries else { return false };
+        let stored = |at: usize| Expiry::of(version.raw(siblings.width + 2 + at));
+        let values = self.columns.iter().filter(|(_, column)| !column.role.is_key());
+        (self.scope == Scope::Statics || stored(0) == expiries.row)
+            && values.zip(1..).all(|((place, _), at)| {
+                row.values[*place].is_none() || stored(at) == expiries.values[*place].last
+            })
+    }
+
+    /// Returns the expiry of a row's INSERT, if it has its own. No value expires later.
+    fn first_expiry(&self, row: &Line) -> Option<Expiry> {
+        let expiries = row.expiries.as_ref()?;
+        if self.scope == Scope::Rows {
+            return Some(expiries.row);
+        }
+        let statics = self.columns.iter().filter(|(_, column)| column.role == Role::Static);
+        let present = statics.filter(|(place, _)| row.values[*place].is_some());
+        present.map(|(place, _)| expiries.values[*place].last).max().or(Some(Expiry::Never))
+    }
+
+    /// Returns the INSERT of a row, and the UPDATEs of the values that expire at other times.
+    fn requests(
         &self,
         row: &Line,
         context: Option<&Bytes>,
         kept: &[Option<Bytes>],
-    ) -> Result<Request, ExecuteError> {
-        let mut values = self.values(row);
-        let request = match (&self.siblings, context) {
-            (Some(siblings), Some(context)) => {
-                values.extend_from_slice(kept);
-                values.push(Some(context.clone()));
-                siblings.insert_with_context.bind_raw(values)
+    ) -> Result<Vec<Request>, ExecuteError> {
+        let time = self.has_timestamp.then(|| Bytes::copy_from_slice(&row.time_us.to_be_bytes()));
+        let expiry = self.first_expiry(row);
+        let mut values = row.values.clone();
+        let mut requests = Vec::new();
+        if let Some((update, prepared)) = &self.update
+            && let Some((expiries, first)) = row.expiries.as_ref().zip(expiry)
+        {
+            // With a null context, an UPDATE replaces only the version of its own batch.
+            let has_attribute = self.has_timestamp || self.siblings.is_some();
+            let attribute = has_attribute.then(|| time.clone());
+            for group in update.split(&mut values, &expiries.values, first) {
+                let key: Vec<_> = self.key.iter().map(|place| values[*place].clone()).collect();
+                let mut binding = Binding::default();
+                update.bind(group, attribute.as_slice(), &key, &mut binding);
+                requests.push(binding.bind(prepared)?);
             }
-            (Some(_), None) => self.insert.bind_raw(values),
-            (None, _) => self.insert.bind_raw(values).map(Request::idempotent),
-        };
-        request.map_err(|error| unsent(&error))
+        }
+        let mut values = self.values(&values);
+        values.extend(time.map(Some));
+        let mut insert = &self.insert;
+        if let Some((siblings, context)) = self.siblings.as_ref().zip(context) {
+            values.extend_from_slice(kept);
+            values.push(Some(context.clone()));
+            insert = &siblings.insert_with_context;
+        }
+        values.extend(expiry.map(Expiry::encode));
+        requests.insert(0, insert.bind_raw(values).map_err(|error| unsent(&error))?);
+        if self.siblings.is_some() {
+            return Ok(requests);
+        }
+        Ok(requests.into_iter().map(Request::idempotent).collect())
+    }
+
+    /// Writes one row atomically. Returns whether a node reported siblings.
+    async fn send(&self, requests: Vec<Request>) -> Result<bool, ExecuteError> {
+        let session = self.lookup.session;
+        match <[Request; 1]>::try_from(requests) {
+            Ok([insert]) => {
+                let warnings = session.execute(insert).await?.warnings;
+                Ok(warnings.iter().any(|warning| warning.contains(" siblings")))
+            }
+            Err(batch) => session.execute_batch(batch).await.map(|()| false),
+        }
     }
 }
 
@@ -395,8 +496,19 @@ impl<'a> Work<'a> {
         let open: Vec<_> = (0..self.rows.len()).filter(|row| self.is_open(*row)).collect();
         let (missing, others) = self.writer.pair(self.rows, open.iter().copied(), &living);
         self.has_others = !others.is_empty();
-        self.missing = if self.must_replace && self.has_others { open } else { missing };
-        if self.must_replace {
+        let is_outdated = |version: &Row, row: &Line| {
+            self.writer.is_equal(version, row) && !self.writer.has_expiries(siblings, version, row)
+        };
+        let is_outdated =
+            |place: &usize| living.iter().any(|version| is_outdated(version, &self.rows[*place]));
+        let may_renew = siblings.renews && self.written.rows == 0;
+        let outdated: Vec<_> =
+            open.iter().copied().filter(|place| may_renew && is_outdated(place)).collect();
+        let replaces = self.must_replace && siblings.replaces;
+        self.missing = if replaces && self.has_others { open.clone() } else { missing };
+        if !outdated.is_empty() {
+            self.renew(siblings, &living, open, outdated);
+        } else if replaces {
             self.context = others.first().and_then(|it| it.raw(siblings.width).cloned());
             let newest = |at: usize| living.iter().find_map(|version| version.raw(at).cloned());
             self.kept = (self.writer.columns.len()..siblings.width).map(newest).collect();
@@ -408,6 +520,29 @@ impl<'a> Work<'a> {
         Ok(())
     }
 
+    /// Makes the next write replace the live versions, some of which equal the `outdated` rows but
+    /// have other expiries. If that would lose other values, those rows fail instead.
+    fn renew(
+        &mut self,
+        siblings: &Siblings,
+        living: &[Row],
+        open: Vec<usize>,
+        outdated: Vec<usize>,
+    ) {
+        let lacking = self.writer.columns.len()..siblings.width;
+        let has_more = |version: &Row| lacking.clone().any(|at| version.raw(at).is_some());
+        if self.has_others || living.iter().any(has_more) {
+            let why = "the table has this row with another expiry and further values: delete it";
+            self.missing.retain(|row| !outdated.contains(row));
+            self.written.failed.extend(outdated.into_iter().map(|row| (row, why.to_owned())));
+        } else {
+            self.missing = open;
+            self.must_replace = true;
+            self.context = living[0].raw(siblings.width).cloned();
+            self.kept = vec![None; lacking.len()];
+        }
+    }
+
     /// Whether a row should still be written, that is, the server has not rejected it.
     fn is_open(&self, row: usize) -> bool {
         !self.written.failed.iter().any(|(failed, _)| *failed == row)
@@ -416,15 +551,15 @@ impl<'a> Work<'a> {
     async fn write_missing(&mut self) -> Result<(), Halt> {
         while let Some(&place) = self.missing.last() {
             let context = self.context.take();
-            let sent = self.writer.request(&self.rows[place], context.as_ref(), &self.kept);
+            let sent = self.writer.requests(&self.rows[place], context.as_ref(), &self.kept);
             let done = match sent {
-                Ok(request) => self.writer.lookup.session.execute(request).await,
+                Ok(requests) => self.writer.send(requests).await,
                 Err(error) => Err(error),
             };
             match done {
-                Ok(answer) => {
-                    self.written.has_siblings |= (self.has_others && context.is_none())
-                        || answer.warnings.iter().any(|it| it.contains(" siblings"));
+                Ok(has_siblings) => {
+                    self.written.has_siblings |=
+                        has_siblings || (self.has_others && context.is_none());
                     self.missing.pop();
                     self.written.rows += 1;
                     self.written.is_again |= self.may_come_late;

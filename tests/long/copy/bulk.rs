@@ -1,5 +1,8 @@
 //! `DELETE` and `UPDATE` with `ALLOW FILTERING`, and `INSERT … SELECT`.
 
+mod conflicts;
+mod expiry;
+
 use anyhow::{Result, ensure};
 use harness::prompt::{DRAWN, GIVEN, QUIET, ask, leave, person};
 use harness::terminal::plain;
@@ -35,8 +38,10 @@ fn rows_that_another_client_writes_after_the_scan_stay_as_they_are() -> Result<(
             let bulk = format!("{statement} WHERE k = {k} ALLOW FILTERING");
             let mut shell =
                 tunnel.hold_at("scanned", || place.begin(&bulk, &place.path("said")))?;
-            client.run(&format!("UPDATE app.{mode} SET name = 'new' WHERE k = {k} AND c = 2"))?;
-            client.run(&format!("UPDATE app.{mode} SET v = 'added' WHERE k = {k} AND c = 3"))?;
+            let using = if mode == "siblings" { "USING CONTEXT null" } else { "" };
+            let plain = format!("UPDATE app.{mode} {using} SET");
+            client.run(&format!("{plain} name = 'new' WHERE k = {k} AND c = 2"))?;
+            client.run(&format!("{plain} v = 'added' WHERE k = {k} AND c = 3"))?;
             client.run(&format!("DELETE FROM app.{mode} WHERE k = {k} AND c IN (4, 5)"))?;
             if first_row.is_empty() {
                 client.run(&format!("INSERT INTO app.{mode} (k, c, v) VALUES ({k}, 5, 'new')"))?;
@@ -46,7 +51,10 @@ fn rows_that_another_client_writes_after_the_scan_stay_as_they_are() -> Result<(
             tunnel.release();
             let status = shell.wait()?;
             let said = place.read("said")?;
-            ensure!(status.success() && said.contains("skipped 4 rows that changed"), "{said}");
+            ensure!(
+                status.code() == Some(1) && said.contains("skipped 4 rows that changed"),
+                "{said}"
+            );
             ensure!(said.contains("ted 1 row in"), "{said}");
             assert_eq!(place.rows(&others)?, before, "{bulk}");
             let first = format!("SELECT name, n FROM app.{mode} WHERE k = {k} AND c = 1");
@@ -96,23 +104,23 @@ fn a_prompt_asks_first_and_counts_the_rows_after_ctrl_c() -> Result<()> {
 }
 
 /// Each step is a statement, texts that the shell must print, and the rows of a query afterwards.
-/// `T` and `U` stand for the two tables.
+/// `T` and `U` stand for the two tables. A statement succeeds if its first text is a summary.
 const STEPS: [(&str, &[&str], &str, &[&str]); 12] = [
     (
         "UPDATE T SET tags += {9} WHERE day > 0 ALLOW FILTERING",
-        &["updated 2 rows", "skipped 1 row with a TTL"],
+        &["updated 3 rows"],
         "SELECT c FROM T WHERE tags CONTAINS 9 ALLOW FILTERING",
-        &["1", "2"],
+        &["1", "2", "3"],
     ),
     (
         "INSERT INTO U (day, c, owner) SELECT day, c, owner FROM T WHERE day < 3 ALLOW FILTERING",
-        &["copied 2 rows", "the new key lacks k,"],
+        &["copied 2 rows"],
         "SELECT * FROM U",
         &["1 | 1 | ann", "2 | 2 | ann"],
     ),
     (
         "INSERT INTO U SELECT day, c FROM T WHERE k = 2",
-        &["1 row had a TTL", "1 failed", "day belongs to the primary key"],
+        &["1 failed", "day belongs to the primary key"],
         "SELECT day, c FROM U WHERE day = 3",
         &["3 | 3"],
     ),
@@ -130,13 +138,13 @@ const STEPS: [(&str, &[&str], &str, &[&str]); 12] = [
     ),
     (
         "INSERT INTO U SELECT day, c FROM T WHERE k = 2 AND c = 3",
-        &["1 row had a TTL"],
+        &["copied 1 row"],
         "SELECT c FROM U WHERE day = 3",
         &["3"],
     ),
     (
         "UPDATE T USING TTL 0 SET day = 0 ALLOW FILTERING",
-        &["updated 4 rows", "skipped 1 row with only static values"],
+        &["updated 4 rows"],
         "SELECT c FROM T WHERE day = 0 ALLOW FILTERING",
         &["1", "2", "3", "4"],
     ),
@@ -187,7 +195,11 @@ fn each_mode_changes_the_rows_that_match_and_reports_the_others() -> Result<()> 
              INSERT INTO T (k, c, day, tags) VALUES (2, 3, 3, {{3}}) USING TTL 900"
         )))?;
         for (statement, texts, select, rows) in STEPS {
-            let said = place.outcome(&named(statement))?.stderr;
+            let outcome = place.outcome(&named(statement))?;
+            let said = outcome.stderr;
+            let succeeds =
+                ["updated", "copied", "deleted"].iter().any(|verb| texts[0].starts_with(verb));
+            assert_eq!(outcome.status.success(), succeeds, "{mode}: {statement}: {said}");
             ensure!(texts.iter().all(|text| said.contains(text)), "{mode}: {statement}: {said}");
             assert_eq!(place.rows(&named(select))?, rows, "{mode}: {statement}");
         }
@@ -203,21 +215,28 @@ fn default_ttls_static_siblings_and_refused_rows_are_not_overlooked() -> Result<
     place.run("INSERT INTO app.t (k, c, v, w) VALUES (1, 1, 1, 1) USING TTL 0")?;
     place.run("UPDATE app.t SET v = 2 ALLOW FILTERING")?;
     assert_eq!(place.rows("SELECT v, ttl(v) FROM app.t")?, ["2 | null"]);
-    for (statement, wanted) in [
-        ("INSERT INTO t (k, s) VALUES (1, 1)", ""),
-        ("INSERT INTO t (k, s) VALUES (1, 2)", ""),
-        ("DELETE FROM t WHERE s = 2 ALLOW FILTERING", "1 row whose siblings differ"),
-        ("INSERT INTO u SELECT * FROM t WHERE k = 1", "static columns have siblings in 1 "),
-        ("INSERT INTO u SELECT * FROM t", "1 row had a TTL"),
-        ("INSERT INTO u SELECT * FROM t USING TTL 5", "already present keep their TTL"),
-        ("INSERT INTO u (k, c, v) SELECT k, c, w FROM t", "left siblings in 1 row"),
+    let mut client = place.cluster.nodes()[0].client()?;
+    client.run("INSERT INTO app.t (k, s) VALUES (1, 1)")?;
+    client.run("INSERT INTO app.t (k, s) VALUES (1, 2)")?;
+    client.run("INSERT INTO app.t (k, s) VALUES (2, 3)")?;
+    for (statement, succeeds, wanted) in [
+        ("DELETE FROM t WHERE s = 2 ALLOW FILTERING", false, "1 row whose siblings differ"),
+        ("DELETE FROM t WHERE s = 3 ALLOW FILTERING", true, "static columns keep their values"),
+        ("INSERT INTO u SELECT * FROM t", false, "the siblings of its static columns differ"),
+        ("INSERT INTO u SELECT k, c, v, w FROM t", true, "copied 1 row"),
+        ("INSERT INTO u SELECT k, c, v FROM t USING TTL 500", false, "further values: delete it"),
+        ("INSERT INTO u (k, c, v) SELECT k, c, w FROM t", true, "left siblings in 1 row"),
+        ("INSERT INTO u SELECT DISTINCT k, s FROM t", true, "copied 3 rows"),
     ] {
-        let said = place.run(&format!("USE app; {statement}"))?;
-        ensure!(said.contains(wanted), "{statement}: {said}");
+        let outcome = place.outcome(&format!("USE app; {statement}"))?;
+        let said = outcome.stderr;
+        ensure!(
+            outcome.status.success() == succeeds && said.contains(wanted),
+            "{statement}: {said}"
+        );
     }
     // A condition with both values of the first row exceeds the size of a request.
     place.run(&create("big", "lww"))?;
-    let mut client = place.cluster.nodes()[0].client()?;
     for (c, column, bytes) in [(1, "name", 9 << 20), (1, "v", 9 << 20), (2, "v", 1)] {
         let value = "x".repeat(bytes);
         client.run(&format!("UPDATE app.big SET {column} = '{value}' WHERE k = 1 AND c = {c}"))?;
@@ -245,6 +264,15 @@ fn statements_that_are_not_safe_to_repeat_are_refused() -> Result<()> {
         ("DELETE l[0] FROM t ALLOW FILTERING", "safe to repeat"),
         ("UPDATE t SET l[0] = null ALLOW FILTERING", "safe to repeat"),
         ("UPDATE u SET ids += {uuid()} ALLOW FILTERING", "safe to repeat"),
+        ("UPDATE t SET n = n * 2 ALLOW FILTERING", "both reads and changes n"),
+        ("UPDATE t SET l = [n], n = null ALLOW FILTERING", "both reads and changes n"),
+        ("UPDATE t SET n = max(c) ALLOW FILTERING", "is an aggregate"),
+        ("UPDATE t SET n = l ALLOW FILTERING", "n has type int, but l has type list<int>"),
+        ("UPDATE t SET n = x ALLOW FILTERING", "column name x"),
+        ("UPDATE t SET n = ALLOW FILTERING", "expected a value"),
+        ("UPDATE t SET s = n ALLOW FILTERING", "s is static"),
+        ("INSERT INTO t SELECT * FROM u USING TTL -1", "invalid TTL -1"),
+        ("INSERT INTO t SELECT * FROM u USING TIMESTAMP 1", "USING TTL or USING EXPIRY"),
         ("UPDATE t SET s = 1 ALLOW FILTERING", "s is static"),
         ("UPDATE t SET x = 1 ALLOW FILTERING", "no column x"),
         ("UPDATE t SET n = 1 WHERE n = 2 IF n = 2 ALLOW FILTERING", "expected ALLOW FILTERING"),
@@ -264,25 +292,71 @@ fn statements_that_are_not_safe_to_repeat_are_refused() -> Result<()> {
     place.finish()
 }
 
+#[test]
+fn the_advice_for_renaming_or_retyping_a_column_keeps_its_values() -> Result<()> {
+    let place = Place::single("bulk-advice", &[])?;
+    let mut client = place.cluster.nodes()[0].client()?;
+    for mode in MODES {
+        let table = format!("app.\"T_{mode}\"");
+        place.run(&format!(
+            "CREATE TABLE {table} (k int PRIMARY KEY, name text, n int, tags set<int>)
+                 WITH conflict = '{mode}';
+             INSERT INTO {table} (k, name, n, tags) VALUES (1, 'ann', 1, {{1}}) USING TTL 9000;
+             INSERT INTO {table} (k, n) VALUES (2, 2);"
+        ))?;
+        let select = |name: &str, n: &str, tags: &str| {
+            let shown = format!("k, {name}, {n}, {tags}, expiry({name}), expiry({n})");
+            place.rows(&format!("SELECT {shown} FROM {table}"))
+        };
+        let before = select("name", "n", "tags")?;
+        for alteration in
+            ["RENAME name TO \"Label\"", "ALTER n TYPE bigint", "ALTER tags TYPE frozen<set<int>>"]
+        {
+            let message = client.refusal(&format!("ALTER TABLE {table} {alteration}"))?.message;
+            let statements: Vec<_> = message.split('`').skip(3).step_by(2).collect();
+            ensure!(statements.len() == 3, "{message}");
+            place.run(&statements.join("; "))?;
+        }
+        assert_eq!(select("\"Label\"", "n_new", "tags_new")?, before);
+        client.refusal(&format!("SELECT name FROM {table}"))?;
+    }
+    place.finish()
+}
+
 /// The versions of a row also straddle pages. `make prove-copy` runs this with a million rows.
 #[test]
 fn siblings_are_counted_and_rates_are_compared() -> Result<()> {
     let rows = row_count()?;
-    let tables = [("t", "siblings"), ("piped", "lww"), ("filed", "lww"), ("again", "siblings")];
+    let tables = [
+        ("t", "siblings"),
+        ("kept", "siblings"),
+        ("piped", "lww"),
+        ("filed", "lww"),
+        ("again", "siblings"),
+    ];
     let tables = tables.map(|(table, mode)| create(table, mode));
     let place = Place::new("bulk-rates", &tables.each_ref().map(String::as_str))?;
     place.write("source.csv", &siblings(rows))?;
     place.run(&format!("COPY app.t {COLUMNS} FROM 'source.csv'"))?;
     let timed = |statement: &str, wanted: &[String]| {
-        let said = place.run(statement)?;
+        let outcome = place.outcome(statement)?;
+        let said = outcome.stderr;
+        let skips =
+            wanted.iter().any(|text| text.starts_with("skipped") || text.starts_with("could"));
+        ensure!(outcome.status.success() != skips, "{statement}: {said}");
         ensure!(wanted.iter().all(|text| said.contains(text)), "{statement}: {said}");
         eprintln!("{statement}: {}", said.lines().last().unwrap_or_default());
         Ok(())
     };
     timed("COPY app.t TO 't.csv' WITH VERSIONS = 'newest'", &[])?;
     timed("COPY app.filed FROM 't.csv'", &[])?;
-    let copied = [format!("copied {rows} rows"), format!("{} rows had siblings", rows / 10)];
-    timed("INSERT INTO app.piped SELECT * FROM app.t", &copied)?;
+    let versions = place.content("t")?.len();
+    timed("INSERT INTO app.kept SELECT * FROM app.t", &[format!("copied {versions} rows")])?;
+    let distinct = place.content("t")?.into_keys().map(|line| (line, 1)).collect();
+    ensure_same(&place.content("kept")?, &distinct)?;
+    let refused = [format!("could not copy {} rows", versions - rows + rows / 10)];
+    timed("INSERT INTO app.piped SELECT * FROM app.t", &refused)?;
+    timed("INSERT INTO app.piped SELECT * FROM app.filed", &[format!("copied {rows} rows")])?;
     ensure_same(&place.content("piped")?, &place.content("filed")?)?;
     let first = "INSERT INTO app.again SELECT * FROM app.piped LIMIT 100";
     timed(first, &[])?;

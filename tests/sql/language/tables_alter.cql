@@ -38,7 +38,7 @@ ALTER TABLE t RENAME v TO vv;
 ALTER TABLE t RENAME cc TO v;
 --! 2200 Cannot rename column cc to v in table 'tables_alter.t'; another column with that name already exists
 ALTER TABLE t ALTER v TYPE blob;
---! 2200 Altering column types is no longer supported: ADD a column of the other type, copy the values, then
+--! 2200 Altering column types is no longer supported: in `starling shell`, run `ALTER TABLE tables_alter.t ADD v_new blob`
 ALTER TABLE t ADD n nonsense;
 --! 2200 Unknown type tables_alter.nonsense
 ALTER TABLE t ADD n counter;

@@ -11,7 +11,7 @@ use sql::{AlterTable, Alteration as Asked, ColumnDefinition};
 use super::kind::TypeResolver;
 use super::options::Options;
 use super::table::{at_most_columns_max, declared_column};
-use super::{compact, counters, new_column_name, own_keyspace, static_columns, updated};
+use super::{compact, counters, new_column_name, own_keyspace, redefine, static_columns, updated};
 use crate::catalog::PrepareContext;
 use crate::error::DefinitionError;
 use crate::error::PlanError;
@@ -27,6 +27,9 @@ pub(super) fn alter(
     static_columns::check_added(alter, session.snapshot.table(&keyspace, &name))?;
     let before = session.snapshot.table(&keyspace, &name).map(|table| table.options.clone());
     let (before, kinds) = (before.unwrap_or_default(), session.kinds(&keyspace));
+    if let Some(table) = session.snapshot.table(&keyspace, &name) {
+        redefine::refuse(table, &alter.alteration, &kinds)?;
+    }
     let alteration = alteration(&alter.alteration, &before, &kinds)?;
     if let Some(table) = session.snapshot.table(&keyspace, &name) {
         compact::check_altered(table, &alteration)?;
@@ -67,7 +70,10 @@ fn alteration(
             let columns = names.collect::<Result<_, DefinitionError>>()?;
             Alteration::Rename { columns, if_exists: *if_exists }
         }
-        Asked::Retype { .. } => return Err(DefinitionError::Retyped.into()),
+        Asked::Retype { .. } => {
+            let advice = "ADD a column of the other type, copy the values, then DROP this one";
+            return Err(DefinitionError::Retyped { advice: advice.to_owned() }.into());
+        }
         Asked::Options(properties) => {
             let options = Options::read(&properties.properties)?;
             if options.conflict.is_some() {

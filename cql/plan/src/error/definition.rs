@@ -59,11 +59,10 @@ pub enum DefinitionError {
     TableId { given: String },
     #[error("Cannot alter table id.")]
     TableIdFixed,
-    #[error(
-        "Altering column types is no longer supported: ADD a column of the other type, copy the \
-         values, then DROP this one"
-    )]
-    Retyped,
+    #[error("Altering column types is no longer supported: {advice}")]
+    Retyped { advice: String },
+    #[error("Cannot rename non PRIMARY KEY column {column}: {advice}")]
+    RegularColumnRenamed { column: String, advice: String },
     #[error("Missing mandatory option 'replication': all nodes that store data are leaving")]
     ReplicationMissing,
     #[error("Missing replication strategy class")]

@@ -3,7 +3,7 @@
 use sqlparser::tokenizer::Token;
 
 use super::Parser;
-use crate::{Delete, Name, Qualified, Relation, Select, SyntaxError, Update};
+use crate::{Delete, Name, Qualified, Relation, Select, Selector, SyntaxError, Update};
 
 /// A bulk statement.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -11,7 +11,12 @@ pub enum Bulk {
     /// `DELETE … ALLOW FILTERING`, without a condition or RETURNING.
     Delete(Delete),
     /// `UPDATE … ALLOW FILTERING`, without a condition or RETURNING.
-    Update(Update),
+    Update {
+        /// The statement with its other assignments, of which there may be none.
+        update: Update,
+        /// The assignments that read columns, as in `label = name`.
+        copies: Vec<(Name, Selector)>,
+    },
     /// `INSERT INTO table [(column, …)] SELECT …`.
     Insert {
         /// The table that is written.
@@ -28,7 +33,7 @@ impl Bulk {
     pub fn table(&self) -> &Qualified {
         match self {
             Self::Delete(Delete { table, .. })
-            | Self::Update(Update { table, .. })
+            | Self::Update { update: Update { table, .. }, .. }
             | Self::Insert { table, .. } => table,
         }
     }
@@ -83,11 +88,32 @@ impl Parser {
         let table = self.qualified("a table")?;
         let using = self.using()?;
         self.expect_words(&["SET"])?;
-        let assignments = self.list(Self::assignment)?;
+        let mut assignments = Vec::new();
+        let mut copies = Vec::new();
+        self.list(|parser| {
+            let start = parser.index();
+            match parser.assignment() {
+                Ok(assignment) => assignments.push(assignment),
+                Err(error) => copies.push(parser.copy_since(start).ok_or(error)?),
+            }
+            Ok(())
+        })?;
         let relations = self.bulk_filter()?;
         let returning = Vec::new();
         let update = Update { table, using, assignments, relations, condition: None, returning };
-        Ok(Bulk::Update(update))
+        Ok(Bulk::Update { update, copies })
+    }
+
+    /// Parses a refused assignment again, as `column = selector` that reads a column.
+    fn copy_since(&mut self, start: usize) -> Option<(Name, Selector)> {
+        while self.index() > start {
+            self.tokens.prev_token();
+        }
+        self.operators = None;
+        let column = self.name("a column").ok()?;
+        self.expect(&Token::Eq).ok()?;
+        let source = self.selector().ok()?;
+        source.has(&|part| matches!(part, Selector::Column(_))).then_some((column, source))
     }
 
     /// Parses `[WHERE …] ALLOW FILTERING`.

@@ -5,25 +5,26 @@
 //! leaves half of an updated row, and such an UPDATE brings half of a deleted row back.
 
 use std::cell::{Cell, OnceCell, RefCell};
-use std::collections::BTreeMap;
 use std::slice;
 
-use driver::{Answer, ExecuteError, Prepared, Session};
+use driver::{Answer, ExecuteError, Session};
 use futures::future::join_all;
 use futures::stream::{self, StreamExt as _};
 use sql::{
-    At, Attribute, Change, Comparison, Condition, Delete, Literal, Marker, Name, Qualified,
-    Relation, Select, Statement, Subject, Target, TermKind, Test, Update, Using,
+    Attribute, Change, Comparison, Delete, Name, Qualified, Select, Selector, Target, Update,
 };
-use types::{CqlType, Value};
+use types::CqlType;
 
-use super::query::{Match, Query, restricts, selection_of, token_relation};
+use super::assignable::check_types;
+use super::query::{Match, Query, reads, selection_of, token_relation};
+use super::row_write::{Action, RowWrite};
+use super::tally::{Outcome, Tally};
 use super::{BulkError, BulkRunner, RETRIES, is_changing, refuse};
-use crate::common::print::count_of_rows;
 use crate::common::progress::{Progress, Rate};
-use crate::common::screen::{note, warn};
+use crate::common::screen::warn;
 use crate::common::table::{Column, Role, Scope, Table};
-use crate::copy::writer::{is_refused, unsent};
+use crate::copy::expiry::Expiry;
+use crate::copy::writer::is_refused;
 
 /// The most writes that are in flight.
 const WRITES_MAX: usize = 256;
@@ -43,28 +44,20 @@ pub(super) async fn delete(
     for target in &delete.targets {
         check_target(table, target)?;
     }
-    let removes_rows = delete.targets.is_empty();
-    let by_key = |relations, condition| {
-        Statement::Delete(Delete { relations, condition: Some(condition), ..delete.clone() })
-    };
-    let plan = Plan {
-        table,
-        filter: &delete.relations,
-        using: &delete.using,
-        removes_rows,
-        skips_ttls: false,
-    };
-    plan.run(runner, by_key).await
+    run(runner, table, &Action::Delete(delete)).await
 }
 
+/// `copies` are the assignments whose value comes from the same row.
 pub(super) async fn update(
     runner: BulkRunner<'_>,
     table: &Table,
     update: Update,
+    copies: Vec<(Name, Selector)>,
 ) -> Result<String, BulkError> {
+    let mut assigned = Vec::new();
     for assignment in &update.assignments {
-        let kind = check_target(table, &assignment.target)?;
-        let is_repeatable = match (&assignment.change, kind) {
+        let column = check_target(table, &assignment.target)?;
+        let is_repeatable = match (&assignment.change, column.kind.thawed()) {
             (Change::Add(term), CqlType::Set(_) | CqlType::Map(..)) => !is_changing(term),
             (Change::Subtract(_), CqlType::Set(_) | CqlType::Map(..) | CqlType::List(_))
             | (Change::Set(_), _) => true,
@@ -73,42 +66,52 @@ pub(super) async fn update(
         if !is_repeatable {
             return refuse_unrepeatable(&assignment.target);
         }
+        assigned.push(column);
     }
-    // New values must not outlive the others, which would leave half a row.
-    let skips_ttls = update.using.ttl().is_none();
-    let by_key = |relations, condition| {
-        let mut using = update.using.clone();
-        // Nor may the table's default TTL end them before the others.
-        if skips_ttls && condition != Condition::Exists {
-            using.attributes.push(Attribute::Ttl(Literal::Integer("0".to_owned()).into()));
-        }
-        Statement::Update(Update { using, relations, condition: Some(condition), ..update.clone() })
-    };
-    let plan = Plan {
-        table,
-        filter: &update.relations,
-        using: &update.using,
-        removes_rows: false,
-        skips_ttls,
-    };
-    plan.run(runner, by_key).await
+    let mut targets = Vec::new();
+    let mut sources = Vec::new();
+    for (name, source) in copies {
+        let target = check_target(table, &Target::Column(name))?;
+        // `a = a` leaves the value as it is.
+        assigned.extend((source != selection_of(&target).selector).then(|| target.clone()));
+        targets.push(target);
+        sources.push(source);
+    }
+    for source in &sources {
+        check_source(source, &assigned)?;
+    }
+    let selections = sources.iter().cloned().map(Into::into).collect();
+    check_types(runner.session, table, &Select::new(selections, name_of(table)), &targets).await?;
+    run(runner, table, &Action::Update(update, targets.into_iter().zip(sources).collect())).await
 }
 
-/// Refuses a static column, and an element that is another one in the next run. Returns the type of
-/// the column.
-fn check_target(table: &Table, target: &Target) -> Result<CqlType, BulkError> {
+/// Refuses a static column, and an element that is another one in the next run. Returns the column.
+fn check_target(table: &Table, target: &Target) -> Result<Column, BulkError> {
     let column = table.named(slice::from_ref(&target.column().text))?.remove(0);
     if column.role == Role::Static {
         let name = column.name;
         return refuse(format!("{name} is static: change it by its partition key"));
     }
-    let kind = column.kind.thawed().clone();
     if let Target::Element { key, .. } = target
-        && (matches!(kind, CqlType::List(_)) || is_changing(key))
+        && (matches!(column.kind.thawed(), CqlType::List(_)) || is_changing(key))
     {
         return refuse_unrepeatable(target);
     }
-    Ok(kind)
+    Ok(column)
+}
+
+/// Refuses a value that depends on other rows, or that the statement itself changes.
+fn check_source(source: &Selector, assigned: &[Column]) -> Result<(), BulkError> {
+    if source.is_aggregate() {
+        return refuse(format!("{source} is an aggregate: an UPDATE reads one row at a time"));
+    }
+    match assigned.iter().find(|column| reads(source, column)) {
+        Some(Column { name, .. }) => refuse(format!(
+            "the statement is not safe to repeat, because it both reads and changes {name}: \
+             assign to another column, and change {name} with a second statement"
+        )),
+        None => Ok(()),
+    }
 }
 
 fn refuse_unrepeatable<T>(target: &Target) -> Result<T, BulkError> {
@@ -119,129 +122,82 @@ fn refuse_unrepeatable<T>(target: &Target) -> Result<T, BulkError> {
     ))
 }
 
-/// What the two statements have in common.
-struct Plan<'a> {
-    table: &'a Table,
-    filter: &'a [Relation],
-    using: &'a Using,
-    /// Whether the statement deletes whole rows.
-    removes_rows: bool,
-    skips_ttls: bool,
-}
-
-impl Plan<'_> {
-    /// Runs the statement. `by_key` builds it for one row, from its WHERE and its IF.
-    async fn run(
-        &self,
-        runner: BulkRunner<'_>,
-        by_key: impl Fn(Vec<Relation>, Condition) -> Statement,
-    ) -> Result<String, BulkError> {
-        let session = runner.session;
-        let is_filtered_static = |it: &&Column| it.role == Role::Static && self.filters_by(it);
-        let regular = self.table.columns.iter().filter(|it| it.role == Role::Regular);
-        let statics = self.table.columns.iter().filter(is_filtered_static);
-        let tested: Vec<Column> = regular.clone().chain(statics).cloned().collect();
-        let key = equalities(self.table.key(Role::Clustering));
-        let if_exists = by_key(key.clone(), Condition::Exists).to_string();
-        let if_exists = session.prepare(&if_exists).await?.routed();
-        let mut if_unchanged = None;
-        if !tested.is_empty() {
-            let text = by_key(key, Condition::All(equalities(&tested))).to_string();
-            if_unchanged = Some(session.prepare(&text).await?.routed());
-        }
-        let query = self.query(session, &tested);
-        let shown = self.table.shown();
-        let action = if self.removes_rows { "Delete" } else { "Update" };
-        let question = |rows: &str| format!("{action} {rows} of {shown}?");
-        let total = runner.confirm(&query, question).await?;
-        let verb = if self.removes_rows { "deleted" } else { "updated" };
-        let writer = RowWriter {
-            plan: self,
-            runner,
-            query: &query,
-            if_exists,
-            if_unchanged,
-            regular_len: regular.count(),
-            progress: Progress::new(total),
-            tally: RefCell::new(Tally { verb, counts: BTreeMap::new(), is_finished: false }),
-            failure: OnceCell::new(),
-            is_stopping: Cell::new(false),
-        };
-        join_all(query.parts.iter().map(|part| writer.write_part(part))).await;
-        let RowWriter { progress, tally, failure, .. } = writer;
-        let took = progress.took();
-        drop(progress);
-        if let Some(error) = failure.into_inner() {
-            return Err(error);
-        }
-        let mut tally = tally.into_inner();
-        tally.is_finished = true;
-        let rows = tally.count(Outcome::Applied);
-        if self.removes_rows && rows > 0 && self.leaves_statics() {
-            warn("the static columns keep their values: delete them by their partition key");
-        }
-        Ok(format!("{verb} {}", Rate { rows, took }))
-    }
-
-    fn query<'a>(&self, session: &'a Session, tested: &[Column]) -> Query<'a> {
-        let keyspace = Some(Name::new(&self.table.keyspace));
-        let name = Qualified { keyspace, name: Name::new(&self.table.name) };
-        let mut select = Select::new(tested.iter().map(selection_of).collect(), name);
-        select.relations = self.filter.to_vec();
-        select.allow_filtering = true;
-        let level =
-            self.using.attributes.iter().filter(|it| matches!(it, Attribute::Consistency(..)));
-        select.using.attributes = level.cloned().collect();
-        let mut query =
-            Query::new(session, self.table, select, Some(Scope::Rows), &[Role::Regular]);
-        if self.table.key(Role::Partition).iter().any(|column| self.filters_by(column)) {
-            return query;
-        }
-        let whole = query.parts.remove(0);
-        let step = i64::MIN / -(PARTS / 2);
-        for after in (-PARTS / 2..PARTS / 2).map(|part| part * step) {
-            let last = after.saturating_add(step);
-            let mut part = whole.clone();
-            part.relations.push(token_relation(self.table, Comparison::Greater, after));
-            part.relations.push(token_relation(self.table, Comparison::LessOrEqual, last));
-            query.parts.push(part);
-        }
-        query
-    }
-
-    fn filters_by(&self, column: &Column) -> bool {
-        self.filter.iter().any(|relation| restricts(relation, column))
-    }
-
-    /// Whether the filter selects whole CQL partitions that can have static values. It still finds
-    /// them after their rows are deleted.
-    fn leaves_statics(&self) -> bool {
-        let mut columns = self.table.columns.iter();
-        columns.clone().any(|it| it.role == Role::Static)
-            && columns.all(|it| it.role.is_shared() || !self.filters_by(it))
-    }
-}
-
-/// Returns `column = ?` for each column.
-fn equalities(columns: &[Column]) -> Vec<Relation> {
-    let equality = |column: &Column| {
-        let marker = TermKind::Marker(Marker { name: None, index: 0 });
-        let test = Test::Compare(Comparison::Equal, marker.into());
-        Relation { subject: Subject::Column(Name::new(&column.name)), test, at: At::default() }
+async fn run(runner: BulkRunner<'_>, table: &Table, action: &Action) -> Result<String, BulkError> {
+    let write = RowWrite::new(runner.session, table, action).await?;
+    let query = query(runner.session, table, action, &write);
+    let removes_rows = action.removes_rows();
+    let imperative = if removes_rows { "Delete" } else { "Update" };
+    let question = |rows: &str| format!("{imperative} {rows} of {}?", table.shown());
+    let total = runner.confirm(&query, |row| !row.has_only_statics(), question).await?;
+    let verb = if removes_rows { "deleted" } else { "updated" };
+    let writer = RowWriter {
+        runner,
+        table,
+        action,
+        query: &query,
+        write: &write,
+        progress: Progress::new(total),
+        tally: RefCell::new(Tally::new(verb)),
+        failure: OnceCell::new(),
+        is_stopping: Cell::new(false),
     };
-    columns.iter().map(equality).collect()
+    join_all(query.parts.iter().map(|part| writer.write_part(part))).await;
+    let RowWriter { progress, tally, failure, .. } = writer;
+    let took = progress.took();
+    drop(progress);
+    if let Some(error) = failure.into_inner() {
+        return Err(error);
+    }
+    let tally = tally.into_inner();
+    if removes_rows && tally.total() > 0 && leaves_statics(table, action) {
+        warn("the static columns keep their values: delete them by their partition key");
+    }
+    let summary = format!("{verb} {}", Rate { rows: tally.count(Outcome::Applied), took });
+    if tally.finish() { Ok(summary) } else { Err(BulkError::Incomplete { summary }) }
+}
+
+fn query<'a>(session: &'a Session, table: &Table, action: &Action, write: &RowWrite) -> Query<'a> {
+    let mut select = Select::new(write.selections(), name_of(table));
+    select.relations = action.filter().to_vec();
+    select.allow_filtering = true;
+    let attributes = action.using().attributes.iter();
+    let level = attributes.filter(|attribute| matches!(attribute, Attribute::Consistency(..)));
+    select.using.attributes = level.cloned().collect();
+    let mut query = Query::new(session, table, select, Some(Scope::Rows), Some(write.sources()));
+    if table.key(Role::Partition).iter().any(|column| action.filters_by(column)) {
+        return query;
+    }
+    let whole = query.parts.remove(0);
+    let step = i64::MIN / -(PARTS / 2);
+    for after in (-PARTS / 2..PARTS / 2).map(|part| part * step) {
+        let last = after.saturating_add(step);
+        let mut part = whole.clone();
+        part.relations.push(token_relation(table, Comparison::Greater, after));
+        part.relations.push(token_relation(table, Comparison::LessOrEqual, last));
+        query.parts.push(part);
+    }
+    query
+}
+
+fn name_of(table: &Table) -> Qualified {
+    Qualified { keyspace: Some(Name::new(&table.keyspace)), name: Name::new(&table.name) }
+}
+
+/// Whether the filter selects whole CQL partitions that can have static values. It still finds them
+/// after their rows are deleted.
+fn leaves_statics(table: &Table, action: &Action) -> bool {
+    let mut columns = table.columns.iter();
+    columns.clone().any(|column| column.role == Role::Static)
+        && columns.all(|column| column.role.is_shared() || !action.filters_by(column))
 }
 
 /// Writes the rows that the query finds.
 struct RowWriter<'a> {
-    plan: &'a Plan<'a>,
     runner: BulkRunner<'a>,
+    table: &'a Table,
+    action: &'a Action,
     query: &'a Query<'a>,
-    if_exists: Prepared,
-    /// Its markers are the key and the values of a match. `None` if a match has no values.
-    if_unchanged: Option<Prepared>,
-    /// How many values of a match are regular columns. They precede the static ones.
-    regular_len: usize,
+    write: &'a RowWrite<'a>,
     /// This precedes `tally`, so that the bar is erased before the counts are printed.
     progress: Progress,
     tally: RefCell<Tally>,
@@ -265,7 +221,8 @@ impl RowWriter<'_> {
                 Vec::new()
             });
             stream::iter(&rows).for_each_concurrent(writes_max, |row| self.handle(row)).await;
-            let handled = self.tally.borrow().counts.values().sum();
+            let tally = self.tally.borrow();
+            let handled = tally.total() - tally.count(Outcome::OnlyStatics);
             self.progress.at(handled, handled);
         }
     }
@@ -273,12 +230,12 @@ impl RowWriter<'_> {
     async fn handle(&self, row: &Match) {
         let outcome = if self.is_stopping.get() {
             return;
-        } else if row.key.contains(&None) {
+        } else if row.has_only_statics() {
             Outcome::OnlyStatics
-        } else if row.equal_versions < row.versions {
+        } else if !row.is_complete() || (row.versions.len() > 1 && !self.action.removes_rows()) {
             Outcome::SiblingsDiffer
-        } else if row.has_ttl && self.plan.skips_ttls {
-            Outcome::HasTtl
+        } else if !self.write.can_keep_expiries(&row.versions[0]) {
+            Outcome::PartsDiffer
         } else {
             // The row stays unknown if Ctrl-C drops this future.
             self.tally.borrow_mut().add(Outcome::Unknown);
@@ -300,9 +257,10 @@ impl RowWriter<'_> {
                     return Outcome::Applied;
                 }
                 // The scan shows only the newest version of the static columns.
-                Ok(answer) if row.values.len() > self.regular_len && has_siblings(&answer) => {
+                Ok(answer) if self.write.tests_statics() && has_siblings(&answer) => {
                     break Outcome::SiblingsDiffer;
                 }
+                Ok(answer) if self.has_expired(row, &answer) => break Outcome::Expired,
                 Ok(_) => break Outcome::Changed,
                 Err(error) => error,
             };
@@ -313,7 +271,8 @@ impl RowWriter<'_> {
                 if failed >= REFUSALS_MAX || !is_refused(&error) {
                     self.is_stopping.set(true);
                 }
-                self.failure.get_or_init(|| BulkError::Write { key: self.key_of(row), error });
+                let key = row.shown_key(self.table);
+                self.failure.get_or_init(|| BulkError::Write { key, error });
                 break Outcome::Failed;
             }
         };
@@ -321,86 +280,25 @@ impl RowWriter<'_> {
     }
 
     async fn send(&self, row: &Match) -> Result<Answer, ExecuteError> {
-        // A missing row has only nulls too, and an UPDATE would create it. A DELETE cannot.
-        let proves_row = row.values[..self.regular_len].iter().any(Option::is_some);
-        let request = match &self.if_unchanged {
-            Some(statement) if proves_row || self.plan.removes_rows => {
-                statement.bind_raw([&row.key[..], &row.values].concat())
-            }
-            _ => self.if_exists.bind_raw(row.key.clone()),
-        };
-        self.runner.session.execute(request.map_err(|error| unsent(&error))?).await
+        self.runner.session.execute(self.write.request(row).await?).await
     }
 
-    fn key_of(&self, row: &Match) -> String {
-        let shown = self.plan.table.columns.iter().zip(row.key.iter().flatten());
-        let shown = shown.filter_map(|(column, bytes)| Value::decode(&column.kind, bytes).ok());
-        format!("({})", shown.map(|value| value.to_string()).collect::<Vec<_>>().join(", "))
+    /// Whether a row had an expiry, and the result of its false condition shows no regular value.
+    /// In a large table with a TTL, some rows always expire between the scan and the write.
+    fn has_expired(&self, row: &Match, answer: &Answer) -> bool {
+        let is_regular = |name: &str| {
+            let mut columns = self.table.columns.iter();
+            columns.any(|column| column.role == Role::Regular && column.name == name)
+        };
+        let shows_value = |shown: &driver::Row| {
+            let mut columns = shown.columns().iter().enumerate();
+            columns.any(|(at, column)| shown.raw(at).is_some() && is_regular(&column.name))
+        };
+        row.versions.iter().all(|version| version.expiries.row != Expiry::Never)
+            && !answer.rows.iter().any(shows_value)
     }
 }
 
 fn has_siblings(answer: &Answer) -> bool {
     answer.warnings.iter().any(|warning| warning.contains("siblings"))
-}
-
-/// What became of a row that matched.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Outcome {
-    Applied,
-    /// A write got no response, and may have been applied.
-    Unknown,
-    Failed,
-    /// The row was changed or deleted after the scan had read it.
-    Changed,
-    SiblingsDiffer,
-    HasTtl,
-    /// The result stands for a CQL partition that has static values, but no row.
-    OnlyStatics,
-}
-
-/// Counts the rows by outcome. It prints the counts when it is dropped, as Ctrl-C does too.
-struct Tally {
-    verb: &'static str,
-    counts: BTreeMap<Outcome, u64>,
-    is_finished: bool,
-}
-
-impl Tally {
-    fn add(&mut self, outcome: Outcome) {
-        *self.counts.entry(outcome).or_default() += 1;
-    }
-
-    fn remove(&mut self, outcome: Outcome) {
-        *self.counts.entry(outcome).or_default() -= 1;
-    }
-
-    fn count(&self, outcome: Outcome) -> u64 {
-        self.counts.get(&outcome).copied().unwrap_or(0)
-    }
-}
-
-impl Drop for Tally {
-    fn drop(&mut self) {
-        let verb = self.verb;
-        for (outcome, count) in self.counts.iter().filter(|(_, count)| **count > 0) {
-            let rows = count_of_rows(*count);
-            warn(&match outcome {
-                Outcome::Applied => continue,
-                Outcome::Failed => format!("{rows} failed"),
-                Outcome::Unknown => format!("{rows} may have been {verb} too"),
-                Outcome::Changed => format!("skipped {rows} that changed after the scan"),
-                Outcome::SiblingsDiffer => {
-                    format!("skipped {rows} whose siblings differ: SHOW CONFLICTS lists them")
-                }
-                Outcome::HasTtl => format!("skipped {rows} with a TTL: give USING TTL seconds"),
-                Outcome::OnlyStatics => {
-                    format!("skipped {rows} with only static values: name their partition keys")
-                }
-            });
-        }
-        if !self.is_finished {
-            let rows = count_of_rows(self.count(Outcome::Applied));
-            note(&format!("stopped: {verb} {rows}; the statement is safe to repeat"));
-        }
-    }
 }

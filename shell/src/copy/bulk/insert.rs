@@ -1,14 +1,17 @@
 //! `INSERT … SELECT`: feeds the rows of a query to the writer of `COPY FROM`.
 
+use std::collections::VecDeque;
 use std::mem;
 
-use bytes::Bytes;
-use driver::ExecuteError;
-use futures::stream::{self, LocalBoxStream, StreamExt as _, TryStreamExt as _};
-use sql::{Attribute, Comparison, Name, Qualified, Select, Selection, Selector, Statement};
+use driver::Session;
+use futures::stream::{self, StreamExt as _, TryStreamExt as _};
+use sql::{Attribute, Name, Qualified, Select, Selection, Selector, Statement, Term, TypeName};
 use types::CqlType;
 
-use super::query::{Match, Query, restricts, selection_of, token_relation};
+use super::assignable::check_types;
+use super::key_set::KeySet;
+use super::query::{Query, reads, restricts, selection_of};
+use super::query_feed::{Collisions, Lifetime, QueryFeed, of_temporary};
 use super::{BulkError, BulkRunner, RETRIES, is_changing, refuse};
 use crate::common::clock::wall_us;
 use crate::common::print::count_of_rows;
@@ -16,13 +19,13 @@ use crate::common::progress::Progress;
 use crate::common::screen::warn;
 use crate::common::table::{Column, Role, Scope, Table};
 use crate::copy::CopyError;
-use crate::copy::feed::{Content, Line, Unit};
+use crate::copy::expiry::Expiry;
 use crate::copy::form::{CopyCommand, Direction};
 use crate::copy::frontier::FilePosition;
-use crate::copy::import::{Units, write_units};
+use crate::copy::import::write_units;
 use crate::copy::ledger::Ledger;
 use crate::copy::lookup::Lookup;
-use crate::copy::options::Options;
+use crate::copy::options::{ExpiryRule, Options};
 use crate::copy::record::Layout;
 use crate::copy::repeats::RepeatWarning;
 use crate::copy::target::Target;
@@ -34,28 +37,33 @@ pub(super) async fn insert(
     names: &[Name],
     mut select: Select,
 ) -> Result<String, BulkError> {
-    let options = take_options(&mut select)?;
+    let given_lifetime = take_lifetime(runner.session, &mut select).await?;
     let source = runner.table(&select.table).await?;
     if source.id == table.id {
         return refuse("the scan would read its own writes: copy the rows into another table");
     }
     let columns = written_columns(table, names, &source, &mut select)?;
     runner.session.prepare(&Statement::Select(select.clone()).to_string()).await?;
-    check_types(runner, &source, &select, &columns).await?;
+    check_types(runner.session, &source, &select, &columns).await?;
     let is_grouped = !select.group_by.is_empty()
         || select.selections.iter().any(|it| it.selector.is_aggregate());
-    let (scope, expiring) = match (is_grouped, select.is_distinct) {
-        (true, _) => (None, &[][..]),
-        (false, true) => (Some(Scope::Statics), &[Role::Static][..]),
-        (false, false) => (Some(Scope::Rows), &[Role::Static, Role::Regular][..]),
-    };
-    let old_key = scope.map_or(&[][..], |scope| source.key(scope.key()));
-    check_key(old_key, &select.selections, &columns)?;
+    let rows = if select.is_distinct { Scope::Statics } else { Scope::Rows };
+    let scope = (!is_grouped).then_some(rows);
+    let collisions = check_key(&source, scope, &select.selections, &columns)?;
     if table.keeps_siblings() && select.selections.iter().any(|it| is_changing(&it.selector)) {
         warn("a second run would add siblings, because uuid() or the clock gives other values");
     }
-    if source.keeps_siblings() && !select.is_distinct {
-        check_statics(runner, &source, &select).await?;
+    let has_statics = source.columns.iter().any(|column| is_selected_static(&select, column));
+    let has_expiries = !is_grouped && (has_statics || !select.is_distinct);
+    let lifetime = given_lifetime.unwrap_or(if has_expiries {
+        Lifetime::Kept
+    } else {
+        Lifetime::TableDefault
+    });
+    let options = options(lifetime)?;
+    let mut static_conflicts = KeySet::default();
+    if source.keeps_siblings() && scope == Some(Scope::Rows) {
+        static_conflicts = find_static_conflicts(runner.session, &source, &select).await?;
     }
 
     let layout = Layout::new(&options, columns);
@@ -66,9 +74,10 @@ pub(super) async fn insert(
         }
         target => target?,
     };
+    let expiring = (lifetime == Lifetime::Kept).then_some(0..select.selections.len());
     let query = Query::new(runner.session, &source, select, scope, expiring);
     let question = |rows: &str| format!("Copy {rows} into {}?", table.shown());
-    let total = runner.confirm(&query, question).await?;
+    let total = runner.confirm(&query, |_| true, question).await?;
 
     let is_empty = !table.keeps_siblings() || lookup.is_empty(table, RETRIES).await?;
     let pages = query.pages(&query.parts[0]);
@@ -76,12 +85,15 @@ pub(super) async fn insert(
     let start_us = wall_us();
     let mut feed = QueryFeed {
         matches,
+        source: &source,
+        target: table,
         layout: layout.clone(),
+        lifetime,
+        collisions,
+        static_conflicts,
         start_us,
-        warns_of_ttls: options.ttl.is_none(),
-        rows: 0,
-        with_siblings: 0,
-        with_ttl: 0,
+        lines: 0,
+        ready: VecDeque::new(),
     };
     let way = Direction::From;
     let copy = CopyCommand { table: name, columns: Vec::new(), way, file: None, options };
@@ -93,26 +105,60 @@ pub(super) async fn insert(
         write_units(&target, &mut feed, ledger, &copy.options, progress, repeats).await?;
     if imported.outcome.conflicts > 0 {
         warn(&format!(
-            "INSERT left siblings in {}: the table had other values, or the query repeats keys",
+            "INSERT left siblings in {}: the table had other values, or the source has siblings",
             count_of_rows(imported.outcome.conflicts)
         ));
     }
-    if imported.outcome.there > 0 && copy.options.ttl.is_some() {
-        warn("the rows that were already present keep their TTL, if any: delete them first");
+    match imported.summary(table) {
+        // COPY advises an import of the error file, which would lose expiries and colliding rows.
+        Err(CopyError::SomeFailed { failed, file, first, .. }) => {
+            Err(BulkError::NotCopied { failed, file, first: first.unwrap_or_default() })
+        }
+        summary => Ok(format!("copied {}", summary?)),
     }
-    Ok(format!("copied {}", imported.summary(table)?))
 }
 
-/// Turns the USING at the end of the statement into the options of the writer.
-fn take_options(select: &mut Select) -> Result<Options, BulkError> {
-    let mut given = Vec::new();
-    for attribute in mem::take(&mut select.using.attributes) {
-        let Attribute::Ttl(seconds) = attribute else {
-            return refuse("the only attribute of INSERT … SELECT is USING TTL");
-        };
-        given.push(("TTL".to_owned(), seconds.to_string()));
+/// Takes the USING at the end of the statement.
+async fn take_lifetime(
+    session: &Session,
+    select: &mut Select,
+) -> Result<Option<Lifetime>, BulkError> {
+    Ok(match &mem::take(&mut select.using.attributes)[..] {
+        [] => None,
+        [Attribute::Expiry(instant)] => Some(Lifetime::Until(evaluate(session, instant).await?)),
+        [Attribute::Ttl(seconds)] => match seconds.to_string().parse() {
+            Ok(0) => Some(Lifetime::Until(Expiry::Never)),
+            Ok(seconds) => Some(Lifetime::Ttl(seconds)),
+            Err(_) => {
+                return refuse(format!("invalid TTL {seconds}: expected a number of seconds"));
+            }
+        },
+        _ => return refuse("INSERT … SELECT takes one attribute: USING TTL or USING EXPIRY"),
+    })
+}
+
+/// Has a node evaluate the operand of USING EXPIRY, so that all rows get the same instant.
+async fn evaluate(session: &Session, instant: &Term) -> Result<Expiry, BulkError> {
+    let selector = Box::new(Selector::Term(instant.clone()));
+    let typed = Selector::Hinted { kind: TypeName::Known(CqlType::Timestamp), selector };
+    let text = format!("SELECT {typed} FROM system.local");
+    let answer = RETRIES.of(|| session.execute(text.as_str())).await?;
+    Ok(Expiry::of(answer.rows.first().and_then(|row| row.raw(0))))
+}
+
+/// Returns the options of the writer.
+fn options(lifetime: Lifetime) -> Result<Options, BulkError> {
+    let options = Options::new(Direction::From, None, Vec::new());
+    let mut options = options.or_else(|error| refuse(error.to_string()))?;
+    match lifetime {
+        Lifetime::Kept | Lifetime::Until(_) => options.expiry_rule = ExpiryRule::OfRows,
+        Lifetime::Ttl(seconds) => {
+            options.ttl = Some(seconds);
+            options.expiry_rule = ExpiryRule::Renewed;
+        }
+        Lifetime::TableDefault => {}
     }
-    Options::new(Direction::From, None, given).or_else(|error| refuse(error.to_string()))
+    Ok(options)
 }
 
 /// Returns the column that each selection is written to, and spells out `*`.
@@ -150,155 +196,77 @@ fn written_columns(
     Ok(table.named(&names)?)
 }
 
-/// Checks the types of the selections, because the values are copied as bytes.
-async fn check_types(
-    runner: BulkRunner<'_>,
-    source: &Table,
-    select: &Select,
-    columns: &[Column],
-) -> Result<(), BulkError> {
-    let mut probe = Select::new(select.selections.clone(), select.table.clone());
-    probe.relations.push(token_relation(source, Comparison::Greater, i64::MAX));
-    let text = Statement::Select(probe).to_string();
-    let answer = RETRIES.of(|| runner.session.execute(text.as_str())).await?;
-    for (given, Column { name, kind, .. }) in answer.columns.iter().zip(columns) {
-        if !given.kind.as_ref().is_some_and(|given| is_assignable(given, kind)) {
-            let found = given.kind.as_ref().map_or_else(|| "unknown".into(), ToString::to_string);
-            return refuse(format!(
-                "column {name} has type {kind}, but {} has type {found}: convert it, for example \
-                 with CAST",
-                given.name
-            ));
-        }
-    }
-    Ok(())
-}
-
-/// Whether the bytes of a value of type `given` mean the same as `wanted`. Two keyspaces can have
-/// equal user-defined types.
-fn is_assignable(given: &CqlType, wanted: &CqlType) -> bool {
-    use CqlType::{Ascii, List, Map, Set, Text, Timeuuid, Tuple, User, Uuid, Vector};
-    let all = |given: &[CqlType], wanted: &[CqlType]| {
-        given.len() == wanted.len() && given.iter().zip(wanted).all(|(a, b)| is_assignable(a, b))
-    };
-    match (given.thawed(), wanted.thawed()) {
-        (Ascii, Text) | (Timeuuid, Uuid) => true,
-        (List(a), List(b)) | (Set(a), Set(b)) => is_assignable(a, b),
-        (Vector(a, a_len), Vector(b, b_len)) => a_len == b_len && is_assignable(a, b),
-        (Map(a_key, a), Map(b_key, b)) => is_assignable(a_key, b_key) && is_assignable(a, b),
-        (Tuple(a), Tuple(b)) => all(a, b),
-        (User(a), User(b)) => a.names == b.names && all(&a.kinds, &b.kinds),
-        (given, wanted) => given == wanted,
-    }
-}
-
-/// Refuses a new key that differs in each run, and warns of one that several rows can share.
+/// Refuses a new key that differs in each run. Returns the checks for the collisions that it
+/// allows. `scope` is `None` if the results are groups of rows.
 fn check_key(
-    old_key: &[Column],
+    source: &Table,
+    scope: Option<Scope>,
     selections: &[Selection],
     columns: &[Column],
-) -> Result<(), BulkError> {
-    let new_key = selections.iter().zip(columns).filter(|(_, it)| it.role <= Role::Clustering);
-    let new_key: Vec<&Selector> = new_key.map(|(selection, _)| &selection.selector).collect();
+) -> Result<Collisions, BulkError> {
+    let selectors = |is_wanted: fn(Role) -> bool| -> Vec<&Selector> {
+        let written = selections.iter().zip(columns).filter(|(_, column)| is_wanted(column.role));
+        written.map(|(selection, _)| &selection.selector).collect()
+    };
+    let new_key = selectors(Role::is_key);
     if let Some(selector) = new_key.iter().find(is_changing) {
         return refuse(format!("{selector} cannot be in the key: a second run would add new rows"));
     }
-    let lacking = old_key.iter().filter(|it| !new_key.contains(&&selection_of(it).selector));
-    let lacking: Vec<&str> = lacking.map(|column| column.name.as_str()).collect();
-    if !lacking.is_empty() {
-        let lacking = lacking.join(", ");
-        warn(&format!("the new key lacks {lacking}, so several rows can become one"));
-    }
-    Ok(())
+    let includes = |new_key: &[&Selector], old_key: &[Column]| {
+        old_key.iter().all(|column| new_key.contains(&&selection_of(column).selector))
+    };
+    let has_old_key = scope.is_some_and(|scope| includes(&new_key, source.key(scope.key())));
+    let new_partition_key = selectors(|role| role == Role::Partition);
+    let is_shared = |selector: &Selector| {
+        let mut unshared = source.columns.iter().filter(|column| !column.role.is_shared());
+        scope.is_some()
+            && includes(&new_partition_key, source.key(Role::Partition))
+            && !unshared.any(|column| reads(selector, column))
+    };
+    let shares_statics = selectors(|role| role == Role::Static).into_iter().all(is_shared);
+    Ok(Collisions {
+        keys: (!has_old_key).then(KeySet::default),
+        statics: (!shares_statics).then(KeySet::default),
+    })
 }
 
-/// Warns if selected static columns have siblings. A query of rows shows only their newest version.
-async fn check_statics(
-    runner: BulkRunner<'_>,
+fn is_selected_static(select: &Select, column: &Column) -> bool {
+    column.role == Role::Static
+        && select.selections.iter().any(|selection| reads(&selection.selector, column))
+}
+
+/// Finds the CQL partitions whose siblings differ in a static column that the query reads. A query
+/// of rows shows only their newest version.
+async fn find_static_conflicts(
+    session: &Session,
     source: &Table,
     select: &Select,
-) -> Result<(), BulkError> {
-    let is_selected = |column: &&Column| {
-        let selector = selection_of(column).selector;
-        select.selections.iter().any(|it| it.selector.has(&|part| *part == selector))
+) -> Result<KeySet, BulkError> {
+    let is_read = |column: &&Column| {
+        let is_filtered = select.relations.iter().any(|relation| restricts(relation, column));
+        is_selected_static(select, column) || (column.role == Role::Static && is_filtered)
     };
-    let mut statics = source.columns.iter().filter(|column| column.role == Role::Static);
-    let Some(column) = statics.find(is_selected) else { return Ok(()) };
-    let mut distinct = Select::new(vec![selection_of(column)], select.table.clone());
+    let statics: Vec<_> = source.columns.iter().filter(is_read).map(selection_of).collect();
+    let mut conflicts = KeySet::default();
+    if statics.is_empty() {
+        return Ok(conflicts);
+    }
+    let mut distinct = Select::new(statics, select.table.clone());
     distinct.is_distinct = true;
     distinct.allow_filtering = true;
     let key = source.key(Role::Partition);
     distinct.relations.clone_from(&select.relations);
     distinct.relations.retain(|relation| key.iter().any(|column| restricts(relation, column)));
-    let query = Query::new(runner.session, source, distinct, Some(Scope::Statics), &[]);
-    let partitions = query.count(|row| row.versions > 1).await?;
-    if partitions > 0 {
-        warn(&format!(
-            "static columns have siblings in {partitions} of the CQL partitions: only the newest \
-             is copied"
-        ));
-    }
-    Ok(())
-}
-
-/// Presents the rows of a query like the records of a file. It prints its warnings when it is
-/// dropped, as Ctrl-C does too.
-struct QueryFeed<'a> {
-    matches: LocalBoxStream<'a, Result<Match, ExecuteError>>,
-    layout: Layout,
-    start_us: i64,
-    warns_of_ttls: bool,
-    rows: u64,
-    with_siblings: u64,
-    with_ttl: u64,
-}
-
-impl Units for QueryFeed<'_> {
-    async fn next_unit(&mut self) -> Result<Option<Unit>, CopyError> {
-        let Some(row) = self.matches.try_next().await? else { return Ok(None) };
-        let first = self.rows;
-        self.rows += 1;
-        self.with_siblings += u64::from(row.versions > 1);
-        self.with_ttl += u64::from(row.has_ttl);
-        // The error file needs the row as text.
-        let mut text = Vec::new();
-        self.layout
-            .put_row(&row.values.iter().map(Option::as_ref).collect::<Vec<_>>(), &mut text)?;
-        let content = if let Err(error) = self.layout.check_key(&row.values) {
-            Content::Refused { text, reason: error.to_string() }
-        } else {
-            // The writer remembers some values, and a slice would keep its whole page in memory.
-            let values = row.values.iter().map(|it| it.as_deref().map(Bytes::copy_from_slice));
-            let line = Line {
-                text,
-                values: values.collect(),
-                context: None,
-                was_refused: false,
-                may_have_counted: false,
-                time_us: self.start_us.saturating_add_unsigned(first),
-            };
-            let bytes = line.bytes();
-            Content::Rows(vec![line], bytes)
-        };
-        // The progress bar shows `bytes`.
-        let end = FilePosition { rows: self.rows, bytes: self.rows, lines: self.rows };
-        Ok(Some(Unit { first, end, content }))
-    }
-
-    fn layout(&self) -> &Layout {
-        &self.layout
-    }
-}
-
-impl Drop for QueryFeed<'_> {
-    fn drop(&mut self) {
-        if self.with_siblings > 0 {
-            let rows = count_of_rows(self.with_siblings);
-            warn(&format!("{rows} had siblings: the newest one that matches was copied"));
+    let query = Query::new(session, source, distinct, Some(Scope::Statics), None);
+    let progress = Progress::new(None);
+    let mut partitions = 0;
+    let mut pages = query.pages(&query.parts[0]);
+    while let Some(page) = pages.try_next().await? {
+        for partition in page.iter().filter(|partition| partition.versions.len() > 1) {
+            conflicts.insert(&partition.key.as_slice()).map_err(of_temporary)?;
         }
-        if self.with_ttl > 0 && self.warns_of_ttls {
-            let rows = count_of_rows(self.with_ttl);
-            warn(&format!("{rows} had a TTL, which was not copied: USING TTL seconds sets one"));
-        }
+        partitions += page.len() as u64;
+        progress.at(partitions, partitions);
     }
+    Ok(conflicts)
 }

@@ -1,7 +1,8 @@
-//! Reads the rows that a bulk statement matches, each with its key, its TTL and its siblings.
+//! Reads the rows that a bulk statement matches, each with its key, its expiries and its siblings.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 use bytes::Bytes;
 use driver::{Answer, ExecuteError, Request, Row, Session};
@@ -9,18 +10,20 @@ use futures::stream::{self, Stream, StreamExt as _, TryStreamExt as _};
 use sql::{
     At, Comparison, Literal, Name, Relation, Select, Selection, Selector, Statement, Subject, Test,
 };
-use types::{CqlType, Value};
+use types::Value;
 
 use super::RETRIES;
+use super::expiries::ExpiryColumns;
 use crate::common::progress::Progress;
 use crate::common::screen::warn;
 use crate::common::table::{Column, Role, Scope, Table};
+use crate::copy::expiry::{Expiries, Expiry};
 use crate::copy::scan::Scan;
 
 /// How many different warnings of the nodes one statement prints.
 const WARNINGS_MAX: usize = 8;
 
-/// A SELECT that also returns the key, the TTLs and the number of versions of each row.
+/// A SELECT that also returns the key, the expiries and the number of versions of each row.
 pub(super) struct Query<'a> {
     session: &'a Session,
     /// The statements, which return disjoint rows and run concurrently.
@@ -28,46 +31,88 @@ pub(super) struct Query<'a> {
     /// The number of selected values, after which the key begins.
     width: usize,
     key_len: usize,
-    ttls_len: usize,
+    expiries: Option<ExpiryColumns>,
+    /// Where a result row has the number of versions.
+    count_at: usize,
     warnings: RefCell<BTreeSet<String>>,
 }
 
 /// A row that a query has found.
 pub(super) struct Match {
-    /// The selected values of the newest version that matches.
-    pub(super) values: Vec<Option<Bytes>>,
     pub(super) key: Vec<Option<Bytes>>,
-    pub(super) has_ttl: bool,
-    /// The number of live versions, including those that do not match.
-    pub(super) versions: i32,
-    /// How many of them match and have these values.
-    pub(super) equal_versions: i32,
+    /// The versions that match, newest first. Those with equal values count as one.
+    pub(super) versions: Vec<Version>,
+    /// How many live versions the query has not returned.
+    missing: i32,
+}
+
+/// What a query returns for one version of a row.
+pub(super) struct Version {
+    pub(super) values: Vec<Option<Bytes>>,
+    pub(super) expiries: Expiries,
+}
+
+impl Match {
+    /// Whether all live versions of the row match.
+    pub(super) fn is_complete(&self) -> bool {
+        self.missing <= 0
+    }
+
+    /// Whether it stands for a CQL partition that has static values, but no row.
+    pub(super) fn has_only_statics(&self) -> bool {
+        self.key.contains(&None)
+    }
+
+    /// Formats the key for a message.
+    pub(super) fn shown_key(&self, table: &Table) -> String {
+        let shown = table.columns.iter().zip(self.key.iter().flatten());
+        let shown = shown.filter_map(|(column, bytes)| Value::decode(&column.kind, bytes).ok());
+        format!("({})", shown.map(|value| value.to_string()).collect::<Vec<_>>().join(", "))
+    }
+
+    /// Adds an older version. Of equal values, the one that expires last counts.
+    fn add(&mut self, older: Version) {
+        self.missing -= 1;
+        let Some(equal) = self.versions.iter_mut().find(|known| known.values == older.values)
+        else {
+            return self.versions.push(older);
+        };
+        equal.expiries.row = equal.expiries.row.max(older.expiries.row);
+        for (expiry, older) in equal.expiries.values.iter_mut().zip(older.expiries.values) {
+            expiry.last = expiry.last.max(older.last);
+        }
+    }
 }
 
 impl<'a> Query<'a> {
-    /// Creates the query. `scope` is `None` if its results are groups of rows. It reads the TTLs of
-    /// the columns that have one of the `expiring` roles.
+    /// Creates the query. `scope` is `None` if its results are groups of rows. With `expiring`, it
+    /// reads the expiries of the rows, and of the selections with these indexes.
     pub(super) fn new(
         session: &'a Session,
         table: &Table,
         mut select: Select,
         scope: Option<Scope>,
-        expiring: &[Role],
+        expiring: Option<Range<usize>>,
     ) -> Self {
-        let width = select.selections.len();
+        let selections = &mut select.selections;
+        let width = selections.len();
         let key = scope.map_or(&[][..], |scope| table.key(scope.key()));
-        select.selections.extend(key.iter().map(selection_of));
-        let mut ttls_len = 0;
-        for column in table.columns.iter().filter(|column| expiring.contains(&column.role)) {
-            let arguments = vec![selection_of(column).selector];
-            select.selections.push(Selector::Call { function: "ttl".into(), arguments }.into());
-            ttls_len += 1;
-        }
+        selections.extend(key.iter().map(selection_of));
+        let expiries = expiring.map(|values| ExpiryColumns::select(table, selections, values));
+        let count_at = selections.len();
         if scope.is_some() && table.keeps_siblings() {
-            select.selections.push(Selector::call("sibling_count").into());
+            selections.push(Selector::call("sibling_count").into());
         }
         let warnings = RefCell::default();
-        Self { session, parts: vec![select], width, key_len: key.len(), ttls_len, warnings }
+        Self {
+            session,
+            parts: vec![select],
+            width,
+            key_len: key.len(),
+            expiries,
+            count_at,
+            warnings,
+        }
     }
 
     /// Counts the rows that pass a test, and shows the progress.
@@ -114,40 +159,39 @@ impl<'a> Query<'a> {
     fn matches(&self, answer: &Answer, open: &mut Option<Match>) -> Vec<Match> {
         self.report_warnings(answer);
         let mut matches: Vec<Match> = open.take().into_iter().collect();
-        for version in answer.rows.iter().map(|row| self.version(row)) {
+        for row in &answer.rows {
+            let cells = |places: Range<usize>| places.map(|at| row.raw(at).cloned()).collect();
+            let key: Vec<_> = cells(self.width..self.width + self.key_len);
+            let version = Version { values: cells(0..self.width), expiries: self.expiries(row) };
             match matches.last_mut() {
-                Some(newest) if newest.versions > 1 && newest.key == version.key => {
-                    newest.has_ttl |= version.has_ttl;
-                    newest.equal_versions += i32::from(newest.values == version.values);
+                Some(last) if !last.is_complete() && last.key == key => last.add(version),
+                _ => {
+                    let missing = match row.value(self.count_at) {
+                        Ok(Some(Value::Int(count))) => count - 1,
+                        _ => 0,
+                    };
+                    matches.push(Match { key, versions: vec![version], missing });
                 }
-                _ => matches.push(version),
             }
         }
-        *open = matches.pop_if(|last| last.equal_versions < last.versions);
+        *open = matches.pop_if(|last| !last.is_complete());
         matches
     }
 
-    fn version(&self, row: &Row) -> Match {
-        let ttls_at = self.width + self.key_len;
-        let count_at = ttls_at + self.ttls_len;
-        let cell = |at: usize| row.raw(at).cloned();
-        let versions = match row.value(count_at) {
-            Ok(Some(Value::Int(count))) => count,
-            _ => 1,
-        };
-        Match {
-            values: (0..self.width).map(cell).collect(),
-            key: (self.width..ttls_at).map(cell).collect(),
-            has_ttl: (ttls_at..count_at).any(|at| is_ttl(row, at)),
-            versions,
-            equal_versions: 1,
-        }
+    fn expiries(&self, row: &Row) -> Expiries {
+        let unread = || Expiries { row: Expiry::Never, values: Vec::new() };
+        self.expiries.as_ref().map_or_else(unread, |columns| columns.decode(row))
     }
 }
 
 /// Selects a column.
 pub(super) fn selection_of(column: &Column) -> Selection {
     Selector::Column(Name::new(&column.name)).into()
+}
+
+/// Whether a selector reads a column.
+pub(super) fn reads(selector: &Selector, column: &Column) -> bool {
+    selector.has(&|part| matches!(part, Selector::Column(name) if name.text == column.name))
 }
 
 /// Whether a relation is about a column.
@@ -167,14 +211,4 @@ pub(super) fn token_relation(table: &Table, comparison: Comparison, token: i64) 
     let key = table.key(Role::Partition).iter().map(|column| Name::new(&column.name));
     let test = Test::Compare(comparison, Literal::Integer(token.to_string()).into());
     Relation { subject: Subject::Token(key.collect()), test, at: At::default() }
-}
-
-/// Whether a result of `ttl()` shows a TTL. For a collection, it is a list that has null for each
-/// element without one.
-fn is_ttl(row: &Row, at: usize) -> bool {
-    const NULL_ELEMENT: [u8; 4] = [0xff; 4];
-    let Some(bytes) = row.raw(at) else { return false };
-    let is_list = matches!(row.columns()[at].kind, Some(CqlType::List(_)));
-    // The first four bytes are the number of elements.
-    !is_list || bytes.chunks(4).skip(1).any(|element| element != NULL_ELEMENT)
 }
