@@ -6,7 +6,7 @@ use std::process::Command;
 use anyhow::{Result, ensure};
 use harness::changes::Consumer;
 use harness::cluster::{READY_LIMIT, settle};
-use harness::{Cluster, Consistency, admin, place, wait};
+use harness::{Cluster, Consistency, Reply, admin, place, wait};
 
 use super::{PREVIOUS, cluster_of, released, start_and_wait};
 
@@ -122,6 +122,28 @@ fn a_row_with_siblings_is_counted_once_if_the_previous_release_sends_it() -> Res
         let count = client.rows(&format!("SELECT count(*) FROM app.t {clause} ALLOW FILTERING"))?;
         assert_eq!(count.shown()?, ["20"], "{clause}");
     }
+    cluster.finish()
+}
+
+#[test]
+fn a_proposer_of_the_previous_release_refuses_an_expiry_and_writes_nothing() -> Result<()> {
+    let (previous, _directory) = released(PREVIOUS)?;
+    let cluster = one_of_each(&previous)?;
+    cluster.define_app(2, &["CREATE TABLE app.t (k int PRIMARY KEY)"])?;
+    let mut client = cluster.nodes()[1].client()?;
+    let using = "USING EXPIRY current_timestamp() + 1h";
+    let mut refused = 0;
+    for k in 0..40 {
+        let insert = format!("INSERT INTO app.t (k) VALUES ({k}) IF NOT EXISTS {using}");
+        if let Reply::Refused(refusal) = client.query(&insert)? {
+            ensure!(refusal.message.contains("only after the upgrade"), "{refusal:?}");
+            refused += 1;
+        }
+        client.run(&format!("INSERT INTO app.t (k) VALUES ({}) {using}", k + 100))?;
+    }
+    ensure!((1..40).contains(&refused), "each node proposes for some keys, not {refused}");
+    let written = client.rows("SELECT count(*), count(expiry()) FROM app.t")?;
+    assert_eq!(written.shown()?, [format!("{0} | {0}", 80 - refused)]);
     cluster.finish()
 }
 
