@@ -22,11 +22,16 @@ const SYSTEM_KEYSPACES: [&str; 7] = [
 const SKIPPED: [(&str, &str); 6] =
     [("'", "'"), ("\"", "\""), ("$$", "$$"), ("/*", "*/"), ("--", "\n"), ("//", "\n")];
 
+/// Whether the text is a write or a batch.
+pub(crate) fn is_write(mut text: &str) -> bool {
+    next_word(&mut text)
+        .is_some_and(|word| WRITE_VERBS.iter().any(|verb| word.eq_ignore_ascii_case(verb)))
+}
+
 /// Whether the text is a write or a batch with `IF`.
 pub(crate) fn is_conditional(mut text: &str) -> bool {
-    let mut words = std::iter::from_fn(|| next_word(&mut text));
-    let is_write = |word: &str| WRITE_VERBS.iter().any(|verb| word.eq_ignore_ascii_case(verb));
-    words.next().is_some_and(is_write) && words.any(|word| word.eq_ignore_ascii_case("IF"))
+    is_write(text)
+        && std::iter::from_fn(|| next_word(&mut text)).any(|word| word.eq_ignore_ascii_case("IF"))
 }
 
 /// Whether the text is a CREATE, an ALTER or a DROP of anything but a role or an identity.

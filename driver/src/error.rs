@@ -18,6 +18,9 @@ use crate::request::ours;
 pub use connect::ConnectError;
 use connect::describe;
 
+/// What the message of a refused write contains if its other CQL partitions may have been written.
+const PARTLY_WRITTEN: &str = "partitions are written";
+
 /// Why values cannot be bound to a prepared statement.
 ///
 /// ```no_run
@@ -69,7 +72,7 @@ pub enum BindError {
 /// use starling_driver::{ExecuteError, Session};
 ///
 /// async fn example(session: &Session) {
-///     match session.execute("UPDATE app.pets SET age = 7 WHERE owner = 'alice'").await {
+///     match session.execute("INSERT INTO app.pets (owner, age) VALUES ('alice', 7)").await {
 ///         Ok(_) => {}
 ///         Err(ExecuteError::NotConnected { why }) => eprintln!("the cluster is away: {why}"),
 ///         Err(error) if error.may_have_applied() => eprintln!("it may be written: {error}"),
@@ -140,8 +143,8 @@ pub enum ExecuteError {
 }
 
 impl ExecuteError {
-    /// Whether a write that failed with this error may still have been applied. Check this before
-    /// retrying a write.
+    /// Whether a write that failed with this error may still have been applied, even in part. Check
+    /// this before retrying a write.
     ///
     /// ```
     /// use std::time::Duration;
@@ -153,7 +156,9 @@ impl ExecuteError {
     /// ```
     pub fn may_have_applied(&self) -> bool {
         match self {
-            Self::Server(error) => error.kind.may_have_applied(),
+            Self::Server(error) => {
+                error.kind.may_have_applied() || error.message.contains(PARTLY_WRITTEN)
+            }
             Self::Lost { .. }
             | Self::Silent { .. }
             | Self::Malformed { .. }

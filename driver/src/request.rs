@@ -11,7 +11,7 @@ use scylla::statement::{Consistency as Theirs, SerialConsistency};
 use types::{Consistency, Value};
 use uuid::Uuid;
 
-use crate::condition::is_conditional;
+use crate::condition::{is_conditional, is_write};
 use crate::values::{Cell, Values};
 use crate::{BindError, Column, kind};
 
@@ -142,6 +142,8 @@ impl Request {
     /// covers the first. An increment that is sent twice counts twice: use
     /// [`Session::increment`](crate::Session::increment).
     ///
+    /// If a repeated write is refused, its error is that of the attempt with the unknown outcome.
+    ///
     /// This has no effect on a conditional statement. If the first attempt was applied, a second
     /// one would report that the condition failed, or be applied again.
     ///
@@ -157,6 +159,14 @@ impl Request {
     #[must_use]
     pub fn idempotent(self) -> Self {
         Self { is_idempotent: !self.is_conditional, ..self }
+    }
+
+    /// Whether the statement is a write or a batch.
+    pub(crate) fn is_write(&self) -> bool {
+        is_write(match &self.what {
+            What::Text(text) => text,
+            What::Prepared(statement, _) => statement.get_statement(),
+        })
     }
 }
 

@@ -1,5 +1,6 @@
 //! Sessions: statement execution, paging and cluster metadata.
 
+mod attempt_log;
 mod batch;
 mod builder;
 mod schema_change;
@@ -7,21 +8,19 @@ mod send;
 
 use std::net::SocketAddr;
 use std::ops::ControlFlow;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use scylla::client::session::Session as Theirs;
 use scylla::cluster::{Node, metadata};
 use scylla::deserialize::row::DeserializeRow;
-use scylla::errors::{ExecutionError, RequestAttemptError, RequestError};
-use scylla::observability::history::{AttemptId, HistoryListener, RequestId, SpeculativeId};
-use scylla::policies::retry::RetryDecision;
 use scylla::response::PagingState;
 use scylla::response::query_result::QueryResult;
 use scylla::routing::Token;
 use scylla::statement::unprepared::Statement;
 use types::Consistency;
 
+use self::attempt_log::AttemptLog;
 pub use self::builder::Builder;
 use self::send::Planned;
 use crate::balancer::Balancer;
@@ -116,7 +115,7 @@ impl Session {
     pub fn pages(&self, request: impl Into<Request>) -> Pages<'_> {
         let request = request.into();
         let level = request.level.unwrap_or_else(|| self.consistency());
-        let asked = Arc::new(AttemptLog::default());
+        let asked = Arc::new(AttemptLog::new(request.is_write()));
         let mut statement = match request.what {
             What::Text(text) => {
                 let mut statement = Statement::new(text);
@@ -533,83 +532,5 @@ impl Pages<'_> {
             ControlFlow::Break(()) => None,
         };
         Ok(answer)
-    }
-}
-
-/// Records the last node that was tried and its error, for error reporting.
-#[derive(Debug, Default)]
-struct AttemptLog(Mutex<Attempt>);
-
-#[derive(Debug, Default)]
-struct Attempt {
-    node: Option<SocketAddr>,
-    error: Option<RequestAttemptError>,
-}
-
-impl AttemptLog {
-    fn last(&self) -> MutexGuard<'_, Attempt> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Converts the error. A node's error takes precedence over a later failure to find another
-    /// node.
-    fn explain(&self, error: ExecutionError) -> ExecuteError {
-        let last = self.last();
-        match (&error, &last.error) {
-            (ExecutionError::ConnectionPoolError(_), Some(said)) => {
-                ExecuteError::new(last.node, ExecutionError::LastAttemptError(said.clone()))
-            }
-            _ => ExecuteError::new(last.node, error),
-        }
-    }
-}
-
-impl HistoryListener for AttemptLog {
-    fn log_request_start(&self) -> RequestId {
-        RequestId(0)
-    }
-
-    fn log_request_success(&self, _: RequestId) {}
-
-    fn log_request_error(&self, _: RequestId, _: &RequestError) {}
-
-    fn log_new_speculative_fiber(&self, _: RequestId) -> SpeculativeId {
-        SpeculativeId(0)
-    }
-
-    fn log_attempt_start(
-        &self,
-        _: RequestId,
-        _: Option<SpeculativeId>,
-        node: SocketAddr,
-    ) -> AttemptId {
-        *self.last() = Attempt { node: Some(node), error: None };
-        AttemptId(0)
-    }
-
-    fn log_attempt_success(&self, _: AttemptId) {}
-
-    fn log_attempt_error(&self, _: AttemptId, error: &RequestAttemptError, _: &RetryDecision) {
-        self.last().error = Some(error.clone());
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use scylla::errors::{ConnectionPoolError, DbError};
-
-    use super::*;
-    use crate::ServerErrorKind;
-
-    #[test]
-    fn the_server_error_is_reported_if_no_other_node_is_available() {
-        let asked = AttemptLog::default();
-        let node = "127.0.0.1:9042".parse().unwrap();
-        let attempt = asked.log_attempt_start(RequestId(0), None, node);
-        let said = RequestAttemptError::DbError(DbError::IsBootstrapping, "wait".to_owned());
-        asked.log_attempt_error(attempt, &said, &RetryDecision::RetryNextTarget(None));
-        let none = ExecutionError::ConnectionPoolError(ConnectionPoolError::Initializing);
-        let ExecuteError::Server(error) = asked.explain(none) else { panic!() };
-        assert_eq!((error.node, error.kind), (Some(node), ServerErrorKind::Bootstrapping));
     }
 }

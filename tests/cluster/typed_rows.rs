@@ -5,6 +5,7 @@ mod edits;
 mod merge;
 mod ranges;
 mod rediscovery;
+mod refusals;
 mod stalls;
 
 use std::collections::BTreeSet;
@@ -108,7 +109,9 @@ async fn columns_that_a_type_omits_are_unchanged() -> Result<()> {
     // After a column is added, the type no longer covers all columns and must not clear the new
     // one.
     session.execute("ALTER TABLE app.people ADD mail text").await?;
-    session.execute("UPDATE app.people SET mail = 'a@b' WHERE who = 'alice'").await?;
+    session
+        .execute("UPDATE app.people USING CONTEXT null SET mail = 'a@b' WHERE who = 'alice'")
+        .await?;
     session.refresh().await?;
     let seen = alice.read::<Person>().await?;
     ensure!(seen.is_conflict(), "the statement had no context");

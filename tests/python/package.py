@@ -124,7 +124,7 @@ class Rows(unittest.TestCase):
         name = create("p int, c int, n int, tags set<int>, s int STATIC, PRIMARY KEY (p, c)")
         db.execute(f"CREATE INDEX ON {name} (n)")
         db.execute(f"INSERT INTO {name} (p, s) VALUES (2, 2)")
-        update = f"UPDATE {name} SET n = ?, tags = ? WHERE p = 1 AND c IN ?"
+        update = f"UPDATE {name} USING CONTEXT null SET n = ?, tags = ? WHERE p = 1 AND c IN ?"
         for n in range(3):
             db.execute(update, [n, {n}, range(200)])
         self.assertEqual(len(db.execute(f"SELECT c FROM {name} WHERE p = 1")), 600)
@@ -288,7 +288,8 @@ class Changes(unittest.TestCase):
             self.assertIsNone(self.mirror(table, copy, None, pages=1))
             position = self.mirror(table, copy, None)
             self.assertEqual(len(copy), 523)
-            db.execute(update, [5, 1, [0]])
+            blind = "USING CONTEXT null" * (mode == "siblings")
+            db.execute(f"UPDATE {name} {blind} SET n = 5 WHERE p = 1 AND c = 0")
             db.execute(f"UPDATE {name} SET s = 1 WHERE p = 3")
             for rows in "p = 1 AND c >= 510", "p = 2", "p = 1 AND c = 1":
                 db.execute(f"DELETE FROM {name} WHERE {rows}")
@@ -413,6 +414,19 @@ class Retries(unittest.TestCase):
         # The last attempt is refused, but the first one was applied.
         self.lose(lambda: db.execute(f"DROP TABLE {name}"))
         self.assertRaises(starling.OutcomeUnknown, hits.increment, 1, n=1)
+
+    def test_a_refusal_is_final_and_does_not_hide_an_unknown_outcome(self):
+        name = create("k int PRIMARY KEY, tags list<int>")
+        append = f"UPDATE {name} SET tags += [1] WHERE k IN ?"
+        # A repetition would be refused, because of the row that the first attempt has written.
+        self.lose()
+        self.assertRaises(starling.OutcomeUnknown, self.lossy.execute, append, [[1]])
+        patient = starling.wrap(db.session, timeout=30, retry_for=math.inf)
+        with self.assertRaisesRegex(starling.InvalidStatement, "the row exists"):
+            patient.execute(append, [[1]])
+        with self.assertRaisesRegex(starling.OutcomeUnknown, "the row exists"):
+            patient.execute(append, [[1, 2]])
+        self.assertEqual(db.execute(f"SELECT tags FROM {name} WHERE k = 1"), [Row(tags=[1])])
 
     def test_a_repeated_write_keeps_the_writes_in_between(self):
         for mode in MODES:

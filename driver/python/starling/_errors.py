@@ -15,7 +15,7 @@ class NotApplied(Error):
 
 
 class InvalidStatement(NotApplied):
-    """The statement has a syntax error, or does not fit the schema. A repetition fails too."""
+    """The statement is malformed, or does not fit the schema or the row. A repetition fails too."""
 
 
 class PermissionDenied(NotApplied):

@@ -65,7 +65,7 @@ impl Session {
     /// }
     /// ```
     pub async fn execute_batch(&self, writes: Vec<Request>) -> Result<(), ExecuteError> {
-        let asked = Arc::new(AttemptLog::default());
+        let asked = Arc::new(AttemptLog::new(true));
         let mut batch = Batch::new(BatchType::Unlogged);
         batch.set_consistency(theirs(self.consistency()));
         batch.set_is_idempotent(writes.iter().all(|write| write.is_idempotent));

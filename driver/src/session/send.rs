@@ -92,7 +92,7 @@ impl Planned {
         let mut copy = self.clone();
         copy.set_route(route);
         // An error names the node of the first attempt.
-        let unused = Arc::new(AttemptLog::default());
+        let unused = Arc::new(AttemptLog::new(false));
         match &mut copy {
             Self::Text(statement) => statement.set_history_listener(unused),
             Self::Prepared(statement, _) => statement.set_history_listener(unused),

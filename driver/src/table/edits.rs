@@ -15,7 +15,8 @@ use scylla::response::query_result::QueryResult;
 use scylla::serialize::row::SerializeRow;
 use types::{Consistency, ValueError};
 
-use self::attempts::{Attempts, Repetition};
+pub(super) use self::attempts::Attempts;
+use self::attempts::Repetition;
 pub(super) use self::layout::Layout;
 use self::layout::StoredRow;
 use self::terms::{Edit, Term};

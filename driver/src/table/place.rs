@@ -18,7 +18,9 @@ use super::statements::{Statement, Statements, WriteForm, write_text};
 use super::stored::{self, Unreadable};
 use super::{KeyCells, TableError, TypedRow};
 use crate::causal::RowGuard;
-use crate::{Context, ExecuteError, Increment, IncrementError, Request, Session, Versions};
+use crate::{
+    ConflictMode, Context, ExecuteError, Increment, IncrementError, Request, Session, Versions,
+};
 
 /// One row of one table, with the statements for one Rust type. In a causal session it also holds
 /// the row's lock and latest context.
@@ -100,13 +102,14 @@ impl<'s> RowAccess<'s> {
         if self.options.is_sloppy && seen.is_nothing() {
             return Err(self.refused("the context is empty: read the row without sloppy()"));
         }
-        let context = (!seen.is_nothing()).then(|| ("CONTEXT", Some(seen.bytes())));
-        let (using, attributes) = self.options.using(context);
+        let context = (!seen.is_nothing()).then(|| seen.bytes());
+        let has_clause = context.is_some() || self.needs_null_context().await?;
+        let (using, attributes) = self.options.using(has_clause.then_some(("CONTEXT", context)));
         let values = self.write_values(value, attributes)?;
         let Statements { write, write_over, shape, quoted_table, .. } = self.statements.as_ref();
         let expiring = self.options.ttl_s.map(|_| write_text(shape, quoted_table, &using));
         let expiring = expiring.map(|text| self.statements.cached(text));
-        let usual = if seen.is_nothing() { write } else { write_over };
+        let usual = if has_clause { write_over } else { write };
         let statement = expiring.as_deref().unwrap_or(usual);
         let answer = self.ask(statement, values, false).await;
         self.read_answer(answer.map_err(|source| self.write_failed(source))?, true)
@@ -192,6 +195,16 @@ impl<'s> RowAccess<'s> {
         let answer = self.session.ask(request).await?;
         *self.coordinator() = Some(answer.request_coordinator().node().host_id);
         Ok(answer)
+    }
+
+    /// Whether a write that has seen nothing must say so. A siblings table refuses an UPDATE of a
+    /// live row otherwise. In a merge table, only a write without the clause replaces the values.
+    async fn needs_null_context(&self) -> Result<bool, TableError> {
+        if self.statements.form == WriteForm::Insert {
+            return Ok(false);
+        }
+        let (mode, _) = Box::pin(self.statements.conflict_options(self.session)).await?;
+        Ok(mode == ConflictMode::Siblings)
     }
 
     fn coordinator(&self) -> MutexGuard<'_, Option<Uuid>> {

@@ -6,16 +6,17 @@
 
 use std::any::TypeId;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 
-use scylla::cluster::metadata;
+use scylla::cluster::{ClusterState, metadata};
 use scylla::deserialize::TypeCheckError;
 use scylla::frame::response::result::ColumnSpec;
 use tokio::sync::OnceCell;
 
-use super::edits::Layout;
+use super::TableError;
+use super::edits::{Attempts, Layout};
 use super::shape::Shape;
-use crate::{ExecuteError, Prepared, PreparedIncrement, Session};
+use crate::{ConflictMode, ExecuteError, Prepared, PreparedIncrement, Session};
 
 /// The clause that passes a causal context.
 const USING: &str = " USING CONTEXT ?";
@@ -63,6 +64,9 @@ pub(super) enum WriteForm {
     Update,
 }
 
+/// A table's conflict mode, and whether it has a sloppy quorum.
+type ConflictOptions = (ConflictMode, bool);
+
 /// The statements of one type on one table, each prepared when it is first needed.
 #[derive(Debug)]
 pub(super) struct Statements {
@@ -80,6 +84,9 @@ pub(super) struct Statements {
     pub(super) quoted_table: String,
     /// What `edits_only` needs to know, once it has been used.
     pub(super) layout: Mutex<Option<Arc<Layout>>>,
+    /// The conflict options, with the session's metadata at the time. They are read again when
+    /// that is replaced.
+    options: Mutex<Option<(Weak<ClusterState>, ConflictOptions)>>,
     /// All other statements, by their text.
     others: Mutex<BTreeMap<String, Arc<Statement>>>,
     /// The increments, by their text. Each counter has at most three.
@@ -102,10 +109,38 @@ impl Statements {
             delete_over: Statement::new(texts.delete_over),
             quoted_table,
             layout: Mutex::default(),
+            options: Mutex::default(),
             others: Mutex::default(),
             increments: Mutex::default(),
             shape,
         }
+    }
+
+    /// Returns the table's conflict options, which the metadata of `scylla` lacks.
+    pub(super) async fn conflict_options(
+        &self,
+        session: &Session,
+    ) -> Result<ConflictOptions, TableError> {
+        let cache = || self.options.lock().unwrap_or_else(PoisonError::into_inner);
+        let metadata = Arc::downgrade(&session.scylla().get_cluster_state());
+        let cached = cache().clone();
+        if let Some((_, options)) = cached.filter(|(read_at, _)| read_at.ptr_eq(&metadata)) {
+            return Ok(options);
+        }
+        let table = || self.table.clone();
+        let name = self.shape.key[0].table_spec();
+        let mut attempts = Attempts::new();
+        let options = loop {
+            let retried = match session.conflict_options(name.ks_name(), name.table_name()).await {
+                Ok(options) => {
+                    break options.ok_or_else(|| TableError::NoTable { table: table() })?;
+                }
+                Err(error) => attempts.read_failed(error).await,
+            };
+            retried.map_err(|source| TableError::Read { table: table(), source })?;
+        };
+        *cache() = Some((metadata, options));
+        Ok(options)
     }
 
     /// Returns the statement with this text.

@@ -72,7 +72,7 @@ async fn send_each_kind(session: &Session, who: String) -> Result<()> {
     let row = session.table("app.people").edits_only().key(key.clone());
     Box::pin(row.change(resolve::newest(), |it: &mut Person| it.age = Some(1))).await?;
     Box::pin(session.table("app.hits").key(key.clone()).increment("n", 1)).await?;
-    let write = session.prepare("UPDATE app.people SET age = 2 WHERE who = ?").await?;
+    let write = session.prepare("INSERT INTO app.people (who, age) VALUES (?, 2)").await?;
     session.execute_batch(vec![write.bind_values(&key)?]).await?;
     let swap = session.prepare("UPDATE app.people SET age = 3 WHERE who = ? IF age = 2").await?;
     session.execute(swap.bind_values(&key)?).await?;

@@ -13,7 +13,6 @@ use scylla::frame::response::result::ColumnSpec;
 use scylla::response::query_result::QueryResult;
 use types::{CqlType, ValueError, collection};
 
-use super::attempts::Attempts;
 use super::terms::MappedColumn;
 use crate::kind::{counters_as_bigints, is_counter, known};
 use crate::stream::decode_cells;
@@ -63,19 +62,12 @@ impl Layout {
         if let Some(layout) = cached.filter(|it| it.metadata.ptr_eq(&Arc::downgrade(&metadata))) {
             return Ok(layout);
         }
-        let table = || statements.table.clone();
-        let name = statements.shape.key[0].table_spec();
-        let mut attempts = Attempts::new();
-        let options = loop {
-            let retried = match session.conflict_options(name.ks_name(), name.table_name()).await {
-                Ok(options) => {
-                    break options.ok_or_else(|| TableError::NoTable { table: table() })?;
-                }
-                Err(error) => attempts.read_failed(error).await,
-            };
-            retried.map_err(|source| TableError::Read { table: table(), source })?;
+        let options = statements.conflict_options(session).await?;
+        let unfit = |why| TableError::Type {
+            table: statements.table.clone(),
+            type_name: short_name::<T>(),
+            why,
         };
-        let unfit = |why| TableError::Type { table: table(), type_name: short_name::<T>(), why };
         let layout =
             Arc::new(Self::new::<T>(&statements.shape, options, &metadata).map_err(unfit)?);
         *cache() = Some(Arc::clone(&layout));
