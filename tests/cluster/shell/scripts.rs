@@ -143,7 +143,7 @@ fn causal_off_adds_siblings_and_changes_no_other_statement() -> Result<()> {
     }
     // A null context would leave the old value as a hidden one.
     script(&cluster, &format!("CAUSAL OFF; {}", update("merged")))?;
-    assert_eq!(client.rows("SELECT v, conflicts(v) FROM app.merged")?.shown()?, ["b | null"]);
+    assert_eq!(client.rows("SELECT v, conflicts(v) FROM app.merged")?.shown()?, ["b | []"]);
     cluster.finish()
 }
 
