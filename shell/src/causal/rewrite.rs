@@ -32,8 +32,6 @@ pub(crate) struct RewrittenSelect {
     /// Whether rows without a version are shown. They are if the user selects `context()`, or uses
     /// DISTINCT, which also lists partitions without static values.
     pub(crate) shows_absent: bool,
-    /// Whether the user selects `context()`.
-    pub(crate) shows_context: bool,
 }
 
 /// The position of a key column in a result.
@@ -104,7 +102,6 @@ impl RewrittenSelect {
             partition: table.partition,
             appended,
             shows_absent: select.is_distinct || names_context,
-            shows_context: names_context,
         })
     }
 

@@ -259,7 +259,7 @@ impl Shell {
         let mut reader = Reader::default();
         let mut timer = self.wait_timer();
         loop {
-            let mut answer = match timer.next(&mut pages).await {
+            let answer = match timer.next(&mut pages).await {
                 Ok(Some(answer)) => answer,
                 Ok(None) => break,
                 // The table may have changed. Send the original statement, so that any error refers
@@ -270,8 +270,6 @@ impl Shell {
                 }
                 Err(error) => return Err(error.into()),
             };
-            // The shell keeps no context of a partial read, so a warning about it does not apply.
-            answer.warnings.retain(|it| reading.shows_context || !it.starts_with("context() "));
             done.take(&answer, &mut self.home);
             let mut shown = reading.observe(&answer, &mut self.contexts);
             done.conflicts += shown.iter().filter(|read| read.is_first_sibling()).count();
