@@ -60,7 +60,8 @@ fn advice(table: &Table, old: &Column, (new, kind): (&Name, &CqlType), value: &s
     let table = Qualified { keyspace, name: Name::new(&table.name) };
     format!(
         "in `starling shell`, run `ALTER TABLE {table} ADD {new} {kind}`, then `UPDATE {table} SET \
-         {new} = {value} ALLOW FILTERING`, and after it has succeeded `ALTER TABLE {table} DROP {}`",
+         {new} = {value} ALLOW FILTERING`, and after it has succeeded `ALTER TABLE {table} \
+         DROP {}`",
         Name::new(&old.name)
     )
 }

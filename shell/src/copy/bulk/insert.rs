@@ -10,7 +10,7 @@ use types::CqlType;
 
 use super::assignable::check_types;
 use super::key_set::KeySet;
-use super::query::{Query, reads, restricts, selection_of};
+use super::query::{Query, reads, reads_statics, restricts, selection_of};
 use super::query_feed::{Collisions, Lifetime, QueryFeed, of_temporary};
 use super::{BulkError, BulkRunner, RETRIES, is_changing, refuse};
 use crate::common::clock::wall_us;
@@ -53,7 +53,7 @@ pub(super) async fn insert(
     if table.keeps_siblings() && select.selections.iter().any(|it| is_changing(&it.selector)) {
         warn("a second run would add siblings, because uuid() or the clock gives other values");
     }
-    let has_statics = source.columns.iter().any(|column| is_selected_static(&select, column));
+    let has_statics = reads_statics(&source, &select.selections);
     let has_expiries = !is_grouped && (has_statics || !select.is_distinct);
     let lifetime = given_lifetime.unwrap_or(if has_expiries {
         Lifetime::Kept
@@ -230,11 +230,6 @@ fn check_key(
     })
 }
 
-fn is_selected_static(select: &Select, column: &Column) -> bool {
-    column.role == Role::Static
-        && select.selections.iter().any(|selection| reads(&selection.selector, column))
-}
-
 /// Finds the CQL partitions whose siblings differ in a static column that the query reads. A query
 /// of rows shows only their newest version.
 async fn find_static_conflicts(
@@ -244,7 +239,8 @@ async fn find_static_conflicts(
 ) -> Result<KeySet, BulkError> {
     let is_read = |column: &&Column| {
         let is_filtered = select.relations.iter().any(|relation| restricts(relation, column));
-        is_selected_static(select, column) || (column.role == Role::Static && is_filtered)
+        let is_selected = select.selections.iter().any(|one| reads(&one.selector, column));
+        column.role == Role::Static && (is_filtered || is_selected)
     };
     let statics: Vec<_> = source.columns.iter().filter(is_read).map(selection_of).collect();
     let mut conflicts = KeySet::default();

@@ -100,7 +100,12 @@ impl<'a> Query<'a> {
         selections.extend(key.iter().map(selection_of));
         let expiries = expiring.map(|values| ExpiryColumns::select(table, selections, values));
         let count_at = selections.len();
-        if scope.is_some() && table.keeps_siblings() {
+        // The keys of partitions alone have no versions.
+        let has_versions = match scope {
+            Some(Scope::Statics) => reads_statics(table, selections),
+            scope => scope.is_some(),
+        };
+        if has_versions && table.keeps_siblings() {
             selections.push(Selector::call("sibling_count").into());
         }
         let warnings = RefCell::default();
@@ -192,6 +197,12 @@ pub(super) fn selection_of(column: &Column) -> Selection {
 /// Whether a selector reads a column.
 pub(super) fn reads(selector: &Selector, column: &Column) -> bool {
     selector.has(&|part| matches!(part, Selector::Column(name) if name.text == column.name))
+}
+
+/// Whether some selection reads a static column.
+pub(super) fn reads_statics(table: &Table, selections: &[Selection]) -> bool {
+    let mut statics = table.columns.iter().filter(|column| column.role == Role::Static);
+    statics.any(|column| selections.iter().any(|selection| reads(&selection.selector, column)))
 }
 
 /// Whether a relation is about a column.

@@ -17,13 +17,13 @@ use bytes::Bytes;
 use driver::{ConflictMode, ExecuteError, Prepared, Request, Session};
 use sql::{
     Assignment, At, Attribute, Change, Comparison, Condition, Delete, InList, Marker, Name,
-    Relation, Selection, Selector, Statement, Subject, Target, Term, TermKind, Test, TypeName,
-    Update, Using,
+    Relation, Selection, Selector, Statement, Subject, Target, Term, TermKind, Test, Update, Using,
 };
 use tokio::sync::Mutex;
-use types::{CqlType, collection};
+use types::{CqlType, Value, collection};
 
 use super::query::{Match, Version, reads, restricts, selection_of};
+use super::{BulkError, refuse};
 use crate::common::table::{Column, Role, Table, list};
 use crate::copy::binding::Binding;
 use crate::copy::expiry::{Expiry, ExpiryUpdate, ValueExpiry};
@@ -48,6 +48,9 @@ pub(super) struct RowWrite<'a> {
     regular_len: usize,
     /// Writes the copies that expire before their row.
     early_copies: Option<ExpiryUpdate>,
+    /// The elements that a rewritten row must leave out, each with the index of its list. In an LWW
+    /// table, a batch removes elements only from the list as it was before the batch.
+    removals: Vec<(usize, Vec<u8>)>,
     statements: Mutex<BTreeMap<Shape, Arc<Prepared>>>,
 }
 
@@ -120,7 +123,7 @@ impl<'a> RowWrite<'a> {
         session: &'a Session,
         table: &'a Table,
         action: &'a Action,
-    ) -> Result<Self, ExecuteError> {
+    ) -> Result<Self, BulkError> {
         let is_read = |column: &Column| {
             action.filters_by(column)
                 || action.copies().iter().any(|(_, source)| reads(source, column))
@@ -131,6 +134,8 @@ impl<'a> RowWrite<'a> {
         let targets = action.copies().iter().map(|(target, _)| target.clone());
         let early_copies = ExpiryUpdate::new(table, targets.enumerate().collect(), None);
         let versions = usize::from(!tested.is_empty());
+        let needs_removals = action.sets_expiry() && table.mode == ConflictMode::Lww;
+        let removals = if needs_removals { list_removals(action, &tested)? } else { Vec::new() };
         let write = Self {
             session,
             table,
@@ -138,22 +143,17 @@ impl<'a> RowWrite<'a> {
             tested,
             regular_len: of_role(Role::Regular).count(),
             early_copies: early_copies.filter(|_| action.keeps_expiry()),
+            removals,
             statements: Mutex::default(),
         };
         write.prepared(Shape { versions, rewrites_row: false, expiry_groups: 0 }).await?;
         Ok(write)
     }
 
-    /// Returns what the scan must select: the tested columns, the sources of the copies, and the
-    /// elements that are removed from lists.
+    /// Returns what the scan must select: the tested columns, and the sources of the copies.
     pub(super) fn selections(&self) -> Vec<Selection> {
-        let sources = self.action.copies().iter().map(|(_, source)| source.clone());
-        let removed = self.list_removals().map(|(place, elements)| Selector::Hinted {
-            kind: TypeName::Known(self.tested[place].kind.clone()),
-            selector: Box::new(Selector::Term(elements.clone())),
-        });
-        let tested = self.tested.iter().map(selection_of);
-        tested.chain(sources.chain(removed).map(Selection::from)).collect()
+        let sources = self.action.copies().iter().map(|(_, source)| source.clone().into());
+        self.tested.iter().map(selection_of).chain(sources).collect()
     }
 
     /// Returns the indexes of the sources among the selections.
@@ -217,29 +217,18 @@ impl<'a> RowWrite<'a> {
             value.clone().filter(|_| !self.action.replaces(column))
         };
         let mut values: Vec<_> = regular.map(kept).collect();
-        let removed = &version.values[self.sources().end..];
-        for ((place, _), removed) in self.list_removals().zip(removed) {
-            if let CqlType::List(of) = &self.tested[place].kind
-                && let Ok(rest) =
-                    collection::without(of, values[place].as_deref(), removed.as_deref())
+        for (place, removed) in &self.removals {
+            let kind = &self.tested[*place].kind;
+            // Encoding it again adds the fields that a type has gained since it was written.
+            if let Some(list) = &values[*place]
+                && let Ok(list) = Value::decode(kind, list).and_then(|list| list.encode(kind))
+                && let CqlType::List(of) = kind
+                && let Ok(rest) = collection::without(of, Some(&list), Some(removed))
             {
-                values[place] = rest.map(Bytes::from);
+                values[*place] = rest.map(Bytes::from);
             }
         }
         values
-    }
-
-    /// Returns the elements that a rewritten row must leave out, each with the index of its list.
-    /// In an LWW table, a batch removes elements only from the list as it was before the batch.
-    fn list_removals(&self) -> impl Iterator<Item = (usize, &Term)> {
-        let is_needed = self.action.sets_expiry() && self.table.mode == ConflictMode::Lww;
-        self.action.assignments().iter().filter_map(move |assignment| {
-            let Change::Subtract(elements) = &assignment.change else { return None };
-            let name = &assignment.target.column().text;
-            let place = self.tested.iter().position(|column| column.name == *name)?;
-            let is_list = matches!(self.tested[place].kind, CqlType::List(_));
-            (is_needed && is_list).then_some((place, elements))
-        })
     }
 
     async fn prepared(&self, shape: Shape) -> Result<Arc<Prepared>, ExecuteError> {
@@ -306,6 +295,26 @@ impl<'a> RowWrite<'a> {
             }
         }
     }
+}
+
+/// Evaluates the elements that a statement removes from the lists among these columns.
+fn list_removals(action: &Action, columns: &[Column]) -> Result<Vec<(usize, Vec<u8>)>, BulkError> {
+    let mut removals = Vec::new();
+    for Assignment { target, change } in action.assignments() {
+        let name = target.column();
+        if let Change::Subtract(elements) = change
+            && let Some(place) = columns.iter().position(|column| column.name == name.text)
+            && let kind @ CqlType::List(_) = &columns[place].kind
+        {
+            let elements = elements.constant(kind).or_else(|error| {
+                refuse(format!("cannot remove {elements} from {name} and set an expiry: {error}"))
+            })?;
+            let encoded = elements.map(|elements| elements.encode(kind)).transpose();
+            let encoded = encoded.or_else(|error| refuse(error.to_string()))?;
+            removals.extend(encoded.map(|elements| (place, elements)));
+        }
+    }
+    Ok(removals)
 }
 
 /// Returns the expiries of a row's copies. That of a static value must not outlive the row.

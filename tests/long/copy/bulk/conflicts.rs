@@ -56,6 +56,9 @@ fn siblings_are_all_copied_or_go_to_the_error_file() -> Result<()> {
             };
             assert_eq!(permanent(&format!("app.{mode}"))?, copied, "{mode}");
         }
+        place.run(&format!("TRUNCATE app.{mode}"))?;
+        place.run(&format!("INSERT INTO app.{mode} SELECT DISTINCT k FROM app.t"))?;
+        assert_eq!(place.rows(&format!("SELECT k FROM app.{mode}"))?, ["1", "2", "3", "4"]);
     }
     place.finish()
 }

@@ -151,7 +151,7 @@ fn a_copy_keeps_the_expiry_of_each_value_between_all_modes() -> Result<()> {
              UPDATE {from} SET a2 = CAST(a AS bigint), s2 = s WHERE k = 1 ALLOW FILTERING"
         ))?;
         let of = |shown: &str, c: &str| {
-            place.rows(&format!("SELECT {shown} FROM app.{from} WHERE k = 1 AND c IN ({c})"))
+            place.rows(&format!("SELECT c, {shown} FROM app.{from} WHERE k = 1 AND c IN ({c})"))
         };
         assert_eq!(of("a2, expiry(a2)", "1, 2, 3")?, of("a, expiry(a)", "1, 2, 3")?);
         assert_eq!(of("s2, expiry(s2)", "1")?, of("s, expiry()", "1")?);
@@ -197,6 +197,27 @@ fn elements_keep_their_own_expiries_or_the_row_fails() -> Result<()> {
             assert_eq!(place.rows(&format!("SELECT m2, l2, p2 FROM app.{mode}"))?, [row]);
         }
         place.cluster.advance_clocks(Duration::from_secs(902))?;
+    }
+    place.finish()
+}
+
+#[test]
+fn a_rewritten_row_loses_the_removed_elements_of_any_type() -> Result<()> {
+    let place = Place::single("bulk-removals", &[])?;
+    for mode in MODES {
+        place.run(&format!(
+            "USE app;
+             CREATE TYPE {mode} (x int);
+             CREATE TABLE {mode} (k int PRIMARY KEY, l list<frozen<{mode}>>, m map<int, int>, n int)
+                 WITH conflict = '{mode}';
+             INSERT INTO {mode} (k, l, m) VALUES (1, [{{x: 1}}, {{x: 2}}], {{1: 1, 2: 2}})
+                 USING TTL 900;
+             ALTER TYPE {mode} ADD y int;
+             UPDATE {mode} USING TTL 9000 SET l -= [{{x: 1}}], m[1] = null ALLOW FILTERING;
+             UPDATE {mode} SET n = m[2] ALLOW FILTERING;"
+        ))?;
+        let rows = place.rows(&format!("SELECT l, m, n, (ttl(n) + 500) / 1000 FROM app.{mode}"))?;
+        assert_eq!(rows, ["[{x: 2, y: null}] | {2: 2} | 2 | 9"], "{mode}");
     }
     place.finish()
 }
