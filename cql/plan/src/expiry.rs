@@ -41,7 +41,7 @@ pub(super) struct ExpiryPlan {
 #[derive(Debug, Clone)]
 enum Clause {
     Ttl(Expression),
-    Instant(Expression),
+    At(Expression),
 }
 
 impl ExpiryPlan {
@@ -56,11 +56,9 @@ impl ExpiryPlan {
             (Some(ttl), None) => {
                 Some(Clause::Ttl(markers.expression(ttl, "[ttl]", &CqlType::Int)?))
             }
-            (None, Some(instant)) => Some(Clause::Instant(markers.expression(
-                instant,
-                "[expiry]",
-                &CqlType::Timestamp,
-            )?)),
+            (None, Some(instant)) => {
+                Some(Clause::At(markers.expression(instant, "[expiry]", &CqlType::Timestamp)?))
+            }
             (Some(_), Some(_)) => return Err(PlanError::TtlAndExpiry),
         };
         let default_ttl = i32::try_from(table.default_ttl).unwrap_or(TTL_MAX).min(TTL_MAX);
@@ -74,7 +72,7 @@ impl ExpiryPlan {
             Some(Clause::Ttl(ttl)) if ttl.bind(values)? != Bound::Unset => {
                 after_ttl(ttl.bind_int_or_null(values)?.unwrap_or(0), now_us)
             }
-            Some(Clause::Instant(instant)) => match instant.bind(values)? {
+            Some(Clause::At(instant)) => match instant.bind(values)? {
                 Bound::Value(timestamp) => at_timestamp(&timestamp, now_us),
                 Bound::Null => Ok(Expiry::Never),
                 Bound::Unset => after_ttl(self.default_ttl, now_us),
