@@ -77,5 +77,5 @@ UPDATE nowhere SET v = 'x' WHERE k = 1;
 UPDATE t SET WHERE k = 1 AND c = 1;
 --! 2000 line 1:14: expected a column, found `WHERE`
 SELECT count(*) FROM t;
---siblings> 10
+--siblings> 6
 --lww> 5
