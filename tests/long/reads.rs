@@ -98,7 +98,9 @@ fn among_many_rows_a_write_touches_one_and_a_search_is_paged() -> Result<()> {
         fill(&mut client, table, rows.try_into()?)?;
         let count = client.rows(&format!("SELECT count(*) FROM {table} WHERE p = 1"))?.shown()?;
         assert_eq!(count, [rows.to_string()]);
-        let update = format!("UPDATE {table} SET v = -7 WHERE p = 1 AND c = {}", rows * 2 / 3);
+        let using = if reads > 0 { "USING CONTEXT null" } else { "" };
+        let update =
+            format!("UPDATE {table} {using} SET v = -7 WHERE p = 1 AND c = {}", rows * 2 / 3);
         let write = || moves(&cluster, ROWS_READ, || client.run(&update));
         let write = || moves(&cluster, admin::STORE_READS, write);
         let ((((), scanned), found), bytes) = moves(&cluster, BYTES_WRITTEN, write)?;
@@ -109,9 +111,9 @@ fn among_many_rows_a_write_touches_one_and_a_search_is_paged() -> Result<()> {
         let mut all = |text: &str| Ok::<_, anyhow::Error>(pages(&mut clients, text, 100)?.concat());
         let found = all(&format!("SELECT c FROM {table} WHERE v = -7 ALLOW FILTERING"))?;
         assert_eq!(found, [(rows * 2 / 3).to_string()], "{table} filtered");
-        // The UPDATE had no context, so the old version remains as a sibling.
+        // The old version remains as a sibling, but the row counts once.
         let grouped = all(&format!("SELECT v, count(*) FROM {table} GROUP BY p"))?;
-        assert_eq!(grouped, [format!("0 | {}", rows as u64 + reads)], "{table} grouped");
+        assert_eq!(grouped, [format!("0 | {rows}")], "{table} grouped");
     }
     cluster.finish()
 }

@@ -1,8 +1,9 @@
-//! Helpers that look up the columns of a table.
+//! Helpers that look up the columns of a table, and name its keys.
 
-use schema::{Column, ColumnKind, Table};
+use schema::{Column, ColumnKind, RowKey, Table};
 use sql::Name;
-use types::{CqlType, Order};
+use types::key::decode_component;
+use types::{CqlType, Order, Value};
 
 use super::error::PlanError;
 
@@ -30,4 +31,24 @@ pub(super) fn order_of(column: &Column) -> Order {
         ColumnKind::Clustering(_, order) => order,
         ColumnKind::Partition(_) | ColumnKind::Static | ColumnKind::Regular => Order::Ascending,
     }
+}
+
+/// Formats the primary key as WHERE relations. Returns `None` if the stored key does not match the
+/// table.
+pub(super) fn key_relations(table: &Table, key: &RowKey) -> Option<String> {
+    let relation = |name: &str, kind: &CqlType, bytes: &[u8]| {
+        Some(format!("{} = {}", Name::new(name), Value::decode(kind, bytes).ok()?))
+    };
+    let partition_key = key.partition_key();
+    let parts = ring::partition_key_components(&partition_key, table.partition_key().count());
+    let partition = table.partition_key().zip(parts.ok()?);
+    let mut relations = partition
+        .map(|(column, bytes)| relation(&column.name, &column.ty, bytes))
+        .collect::<Option<Vec<_>>>()?;
+    let mut rest = key.clustering();
+    for column in table.clustering_key().filter(|_| !key.is_static()) {
+        let bytes = decode_component(&column.ty, order_of(column), &mut rest).ok()?;
+        relations.push(relation(&column.name, &column.ty, &bytes)?);
+    }
+    rest.is_empty().then(|| relations.join(" AND "))
 }

@@ -48,7 +48,6 @@ pub use activity::{
 };
 pub use change_logs::ChangeLogStats;
 pub use cluster::{CQL_VERSION, RELEASE_VERSION};
-pub(super) use conflicts::key_relations;
 pub use conflicts::{ConflictsOp, ConflictsRound};
 pub use estimates::SizeEstimate;
 pub use events::ClusterEvent;

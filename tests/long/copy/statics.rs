@@ -19,7 +19,7 @@ fn a_static_value_is_written_once_however_many_rows_repeat_it() -> Result<()> {
     place.write("in.csv", &file)?;
     for _ in 0..2 {
         place.run("COPY app.t FROM 'in.csv'")?;
-        ensure!(place.rows("SELECT count(c) FROM app.t")? == ["300"]);
+        ensure!(place.rows("SELECT count(c), max(sibling_count()) FROM app.t")? == ["300 | 1"]);
         ensure!(owners()? == ["1 | ann", "2 | bo", "3 | cy"], "{:?}", owners()?);
     }
 

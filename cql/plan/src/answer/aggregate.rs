@@ -15,9 +15,9 @@ use types::CqlType;
 use super::evaluate::{Execution, ResultRow, RowCells, View};
 use super::{ResultFormat, row_key, write_cell};
 use crate::budget::Budget;
+use crate::column::key_relations;
 use crate::error::{DamagedKey, PlanError};
 use crate::project::{Item, Projection, ResolvedSelector, ValueSource};
-use crate::system::key_relations;
 use crate::total::{Aggregate, AggregateState};
 
 /// The running state of an aggregate result row.

@@ -18,13 +18,11 @@ use bytes::Bytes;
 use repair::version::RowConflicts;
 use ring::HostId;
 use schema::{Conflict, KeyRange, RowCopy, RowKey, Secret, Table, TableId};
-use sql::Name;
-use types::key::decode_component;
-use types::{CqlType, Value};
+use types::Value;
 
 use super::bound::BoundSelect;
 use super::table::{Record, text};
-use crate::column::order_of;
+use crate::column::key_relations;
 use crate::context::BindContext;
 use crate::error::{DamagedKey, PlanError};
 use crate::rows::LocalRows;
@@ -227,26 +225,6 @@ fn tables(select: &BoundSelect, request: &BindContext<'_>) -> VecDeque<Arc<Table
         .collect();
     tables.sort_by_key(|table| table.id);
     tables.into()
-}
-
-/// Formats the primary key as WHERE relations. Returns `None` if the stored key does not match the
-/// table.
-pub(crate) fn key_relations(table: &Table, key: &RowKey) -> Option<String> {
-    let relation = |name: &str, kind: &CqlType, bytes: &[u8]| {
-        Some(format!("{} = {}", Name::new(name), Value::decode(kind, bytes).ok()?))
-    };
-    let partition_key = key.partition_key();
-    let parts = ring::partition_key_components(&partition_key, table.partition_key().count());
-    let partition = table.partition_key().zip(parts.ok()?);
-    let mut relations = partition
-        .map(|(column, bytes)| relation(&column.name, &column.ty, bytes))
-        .collect::<Option<Vec<_>>>()?;
-    let mut rest = key.clustering();
-    for column in table.clustering_key().filter(|_| !key.is_static()) {
-        let bytes = decode_component(&column.ty, order_of(column), &mut rest).ok()?;
-        relations.push(relation(&column.name, &column.ty, &bytes)?);
-    }
-    rest.is_empty().then(|| relations.join(" AND "))
 }
 
 #[cfg(test)]
