@@ -65,7 +65,7 @@ ALTER TABLE pupils ADD COLUMN city TEXT NOT NULL;
 ALTER TABLE pupils ADD COLUMN a INT, ADD COLUMN b INT;
 --! 2000 write ADD a int, b text
 ALTER TABLE pupils RENAME COLUMN mail TO email;
---! 2200 ADD another
+--! 2200 UPDATE school.pupils SET email = mail ALLOW FILTERING
 ALTER TABLE pupils ALTER COLUMN age TYPE BIGINT;
 --! 2000 ADD another
 ALTER TABLE pupils RENAME TO students;
