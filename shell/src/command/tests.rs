@@ -95,7 +95,7 @@ fn commands_are_read_in_any_case_with_or_without_semicolon() {
 #[test]
 fn wrong_commands_say_what_was_expected() {
     let error = |text| Command::parse(text).unwrap().unwrap_err().to_string();
-    assert_eq!(error("CAUSAL MAYBE"), "expected CAUSAL [ON|OFF|AUTO]");
+    assert_eq!(error("CAUSAL MAYBE"), "expected CAUSAL [ON|OFF]");
     assert_eq!(error("PAGING 0"), "expected PAGING [ON|OFF|rows]");
     assert_eq!(error("\\watch -1"), "expected \\watch [seconds]");
     assert_eq!(error("SOURCE a b"), "expected SOURCE 'file'");
