@@ -58,7 +58,7 @@ DELETE FROM t WHERE k = 1 RETURNING *;
 DELETE FROM t WHERE k = 1 RETURNING context();
 --@ gone
 INSERT INTO t (k, v) VALUES (1, 'b') USING CONTEXT $gone;
-UPDATE t SET v = 'c' WHERE k = 1 RETURNING *;
+UPDATE t USING CONTEXT null SET v = 'c' WHERE k = 1 RETURNING *;
 --> 1 | c
 --> 1 | b
 
@@ -78,8 +78,8 @@ UPDATE wide USING CONTEXT $two SET b = 'b4' WHERE k = 1;
 --! 2200 differ in a:
 DELETE a FROM wide USING CONTEXT $two WHERE k = 1 RETURNING *;
 --> 1 | null | b2
--- An UPDATE without a context is a sibling of its base.
+-- An UPDATE with the empty context is a sibling of its base.
 UPDATE wide SET a = 'a1' WHERE k = 2;
-UPDATE wide SET b = 'b2' WHERE k = 2 RETURNING *;
+UPDATE wide USING CONTEXT null SET b = 'b2' WHERE k = 2 RETURNING *;
 --> 2 | a1 | b2
 --> 2 | a1 | null

@@ -84,7 +84,7 @@ SELECT said, topic FROM chats WHERE room = 'a';
 --> ho | milk
 SELECT DISTINCT topic FROM chats WHERE room = 'a';
 --> milk
-UPDATE chats SET topic = 'salt' WHERE room = 'a';
+UPDATE chats USING CONTEXT null SET topic = 'salt' WHERE room = 'a';
 SELECT said, topic, sibling_count() FROM chats WHERE room = 'a';
 --> ho | salt | 1
 SELECT DISTINCT room, topic, sibling_count() FROM chats;
@@ -101,7 +101,9 @@ SELECT DISTINCT topic FROM chats WHERE room = 'a';
 --> both
 INSERT INTO chats (room, n, said) VALUES ('a', 2, 'ha') RETURNING n, said, topic;
 --> 2 | ha | both
-DELETE topic FROM chats WHERE room = 'a' RETURNING topic;
+SELECT DISTINCT context(), topic FROM chats WHERE room = 'a';
+--@ c
+DELETE topic FROM chats USING CONTEXT $c WHERE room = 'a' RETURNING topic;
 --> null
 SELECT n, topic FROM chats WHERE room = 'a';
 --> 1 | null

@@ -25,7 +25,7 @@ SELECT v FROM gone WHERE k = 1;
 -- Static columns have separate siblings
 CREATE TABLE rooms (room text, n int, said text, topic text STATIC, PRIMARY KEY (room, n));
 INSERT INTO rooms (room, n, said, topic) VALUES ('a', 1, 'hi', 'tea');
-UPDATE rooms SET topic = 'milk' WHERE room = 'a';
+UPDATE rooms USING CONTEXT null SET topic = 'milk' WHERE room = 'a';
 SELECT n, said, topic FROM rooms WHERE room = 'a';
 --> 1 | hi | milk
 SELECT DISTINCT room, topic FROM rooms;

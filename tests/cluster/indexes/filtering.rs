@@ -100,8 +100,12 @@ fn write(cluster: &Cluster, rng: &mut TestRng, level: Consistency) -> Result<()>
     let mut client = cluster.nodes()[0].client()?;
     for _ in 0..200 {
         let statement = fill(WRITES[rng.below(WRITES.len())], rng);
-        for table in MODES.into_iter().flat_map(tables) {
-            client.run_at(&statement.replace("$t", &table), level)?;
+        let with_siblings = statement.replace("$t SET", "$t USING CONTEXT null SET");
+        for mode in MODES {
+            let statement = if mode == "siblings" { &with_siblings } else { &statement };
+            for table in tables(mode) {
+                client.run_at(&statement.replace("$t", &table), level)?;
+            }
         }
     }
     Ok(())

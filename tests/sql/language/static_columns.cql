@@ -37,8 +37,8 @@ SELECT * FROM t WHERE k = 1;
 --siblings> 1 | null | null | one | null
 --lww> 1 | null | {3} | changed | null
 DELETE s FROM t WHERE k = 1;
---siblings! 2200 the versions that the context covers differ in n: set these columns, or INSERT the whole row USING C
 SELECT * FROM t WHERE k = 1;
+--siblings> 1 | null | {3} | null | null
 --siblings> 1 | null | {3} | changed | null
 --siblings> 1 | null | null | one | null
 --lww> 1 | null | {3} | null | null

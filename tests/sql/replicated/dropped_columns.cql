@@ -3,7 +3,7 @@
 CREATE TABLE t (k int PRIMARY KEY, v text);
 INSERT INTO t (k, v) VALUES (1, 'old');
 ALTER TABLE t ADD w int;
-UPDATE t SET w = 5 WHERE k = 1;
+UPDATE t USING CONTEXT null SET w = 5 WHERE k = 1;
 ALTER TABLE t DROP v;
 SELECT v FROM t WHERE k = 1;
 --! 2200 v

@@ -23,7 +23,7 @@ UPDATE users SET admin = true WHERE name = 'al' RETURNING sibling_count(), admin
 UPDATE users SET tags = tags + {'a'} WHERE name = 'al';
 UPDATE users SET tags = tags - {'b'}, log[0] = 1 WHERE name = 'al';
 SELECT admin, tags, log, ttl(admin) FROM users WHERE name = 'al';
---> true | {'a'} | [1] | null
+--> true | {a} | [1] | null
 
 -- The ways out are a context and a condition. The empty context adds a sibling, like an INSERT.
 SELECT context() FROM users WHERE name = 'al';

@@ -3,7 +3,7 @@
 mod walks;
 
 use repair::cells::Row;
-use repair::version::{Change, ColumnChange, Expiry, VersionVector};
+use repair::version::{Change, ColumnChange, Expiry, Guard, VersionVector};
 use schema::{ReplicaMutation, RowCopy, RowKey};
 use wire::ErrorCode;
 
@@ -78,7 +78,7 @@ fn an_insert_of_static_columns_makes_no_row_and_leaves_the_others_alone() {
 }
 
 #[test]
-fn a_write_that_only_clears_static_columns_reads_first() {
+fn only_an_insert_clears_static_columns_without_a_context() {
     let fixture = fixture();
     for text in [
         "DELETE s FROM shared WHERE p = 1",
@@ -86,7 +86,10 @@ fn a_write_that_only_clears_static_columns_reads_first() {
         "INSERT INTO shared (p, s) VALUES (1, null)",
     ] {
         let write = one_write(fixture.plan(text));
-        assert!(write.reads_first && write.key.is_static(), "{text}");
+        let is_insert = text.starts_with("INSERT");
+        assert!(write.key.is_static(), "{text}");
+        assert_eq!(write.reads_first, is_insert, "{text}");
+        assert_eq!(write.write.guard == Guard::Off, is_insert, "{text}");
         let cleared =
             [(fixture.column_id("shared", "s"), ColumnChange::Clear)].into_iter().collect();
         assert_eq!(write.write.change, Change::Update(cleared), "{text}");
