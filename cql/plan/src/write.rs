@@ -144,8 +144,8 @@ impl WriteTarget {
         request: &BindContext<'_>,
         changes: &mut ChangesOp,
     ) -> Result<(), PlanError> {
-        let is_strict = self.verb == Verb::Delete && context.is_none();
         let is_guarded = self.verb != Verb::Insert && change != Change::Remove && context.is_none();
+        let is_strict = (is_guarded || reads_first) && change.only_removes();
         let guard = if is_guarded { self.guard(changes)? } else { Guard::Off };
         let CausalContext { vector, spared } = context.unwrap_or_default();
         if !spared.is_empty() {

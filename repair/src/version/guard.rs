@@ -110,7 +110,7 @@ mod tests {
         ] {
             assert_eq!(stamped(&stored, &write, &[]), Err(StampError::RowExists), "{write:?}");
             let unguarded = Write { guard: Guard::Off, ..write };
-            assert_eq!(stamped(&stored, &unguarded, &[]).unwrap().row.versions().len(), 2);
+            assert!(stamped(&stored, &unguarded, &[]).unwrap().changed);
         }
     }
 

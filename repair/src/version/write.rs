@@ -27,7 +27,7 @@ pub struct Write {
     /// Whether an UPDATE is refused instead of adding a sibling.
     pub guard: Guard,
     /// Whether stand-ins do not count for the write, nor for the read before it. That holds for a
-    /// DELETE without a context, which removes only what that read finds.
+    /// removal without a context, which has no effect on what that read misses.
     pub is_strict: bool,
 }
 
@@ -197,6 +197,15 @@ impl Change {
         match self {
             Self::Update(changes) | Self::Upsert { changes, .. } => Some(changes),
             Self::Insert { .. } | Self::Remove | Self::Cells(_) => None,
+        }
+    }
+
+    /// Whether this is a change to a row of a siblings table that adds no value.
+    pub fn only_removes(&self) -> bool {
+        match self {
+            Self::Remove => true,
+            Self::Update(changes) => !changes.values().any(ColumnChange::adds),
+            Self::Insert { .. } | Self::Upsert { .. } | Self::Cells(_) => false,
         }
     }
 

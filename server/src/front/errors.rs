@@ -91,6 +91,8 @@ pub(super) fn of_write(error: &WriteError, table: &Table, progress: Progress) ->
     // Drivers recognize a partial write by the last words.
     let progress = match partitions {
         0 | 1 => String::new(),
+        // The drivers take the words below for a partly applied request.
+        _ if done == 0 && !error.may_have_applied() => " (no partition is written)".to_owned(),
         _ if *error == WriteError::Invalid(RowError::RowExists) => format!(
             "; this CQL partition is unchanged, but other partitions may be written ({done} of \
              {partitions} partitions are written)"

@@ -164,8 +164,10 @@ fn stand_ins_count_for_a_delete_only_if_it_has_a_context() -> Result<()> {
     }
     cluster.take_down(owners[0])?;
     for level in [Consistency::Any, Consistency::One, Consistency::Quorum] {
-        let refused = client.refusal_at("DELETE FROM app.flock WHERE k = 1", level)?;
-        ensure!(refused.code == UNAVAILABLE, "{refused:?}");
+        for removal in ["DELETE FROM app.flock", "UPDATE app.flock SET v = null"] {
+            let refused = client.refusal_at(&format!("{removal} WHERE k = 1"), level)?;
+            ensure!(refused.code == UNAVAILABLE, "{refused:?}");
+        }
     }
     cluster.rejoin_all()?;
     for (table, _) in contexts {

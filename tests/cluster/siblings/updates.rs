@@ -65,8 +65,16 @@ fn an_update_adds_a_sibling_only_if_most_replicas_miss_its_read() -> Result<()> 
     client.run_at("INSERT INTO app.t (k, v) VALUES (1, 'old')", All)?;
     let update = "UPDATE app.t SET v = 'new' WHERE k = 1";
     cluster.node(0).pause()?;
-    let refusal = client.refusal_at(update, One)?;
-    assert!(refusal.message.starts_with("the row exists"), "{refusal:?}");
+    let batch = format!("BEGIN BATCH {update}; INSERT INTO app.t (k) VALUES (2); APPLY BATCH");
+    for (statement, level) in [(update, One), (update, All), (&batch, All)] {
+        let refusal = client.refusal_at(statement, level)?;
+        assert!(refusal.message.starts_with("the row exists"), "{refusal:?}");
+        // Otherwise the node would be marked down, and ALL would be unavailable.
+        cluster.node(0).resume()?;
+        cluster.wait_alive()?;
+        client.rows_at("SELECT v FROM app.t WHERE k = 1", All)?;
+        cluster.node(0).pause()?;
+    }
     cluster.node(1).pause()?;
     client.run_at(update, One)?;
     assert!(client.warnings().iter().any(|it| it.contains("did not respond to the read")));

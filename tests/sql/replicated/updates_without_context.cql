@@ -60,6 +60,8 @@ SELECT * FROM lines;
 --> 1 | 2 | null | 0
 UPDATE lines SET v = 1 WHERE p IN (1, 2) AND c = 2;
 --! 2200 this CQL partition is unchanged, but other partitions may be written (1 of 2 partitions are written)
+UPDATE lines SET v = 2 WHERE p IN (1, 2) AND c = 2;
+--! 2200 (no partition is written)
 
 -- A batch may change the rows that it has written or deleted itself.
 BEGIN BATCH INSERT INTO lines (p, c, v) VALUES (3, 1, 1); UPDATE lines SET v = 2 WHERE p = 3 AND c = 1; APPLY BATCH;

@@ -27,6 +27,7 @@ pub(super) struct PartitionGrouper {
 }
 
 #[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "boxing would cost an allocation for each row")]
 enum Grouped {
     Versioned(RowChange),
     /// The merged cells or range tombstones for one key of an LWW table.

@@ -322,6 +322,7 @@ fn results_of_forwarded_writes_keep_their_bytes() {
         (RowError::CounterRange { column: 7 }, "07"),
         (RowError::Receipt(ReceiptError::Reused), "02"),
         (RowError::TooManyCells { cells: 7 }, "07"),
+        (RowError::RowExists, ""),
     ]);
     let receipts = [ReceiptError::Expired, ReceiptError::StoreGone, ReceiptError::Reused];
     assert_variants(&receipts.map(|it| (it, "")));

@@ -47,6 +47,14 @@ struct BatchRowChanges {
     level: Consistency,
 }
 
+impl BatchRowChanges {
+    /// Returns the read of the row at the batch's level.
+    fn read(&self) -> RowRead {
+        let is_strict = self.writes.iter().any(|(write, _)| write.is_strict);
+        RowRead { is_strict, ..RowRead::new(Arc::clone(&self.table), self.key.clone(), self.level) }
+    }
+}
+
 /// The encoded row after the batch, and the result of each change. `row` is empty if the row has
 /// never been written.
 struct StampedBatchRow {
@@ -259,9 +267,9 @@ impl LoggedBatches<'_> {
             let until = self.coordinator.halfway_to(deadline);
             match self.read_first_ahead(changed, seen.clone(), until).await {
                 Ok(found) => return Ok(found),
-                Err(_) => {
+                Err(error) => {
                     warnings.insert(WriteWarning::IncompleteRead);
-                    has_failed = true;
+                    has_failed = !self.coordinator.has_reached_half(&changed.read(), &error);
                 }
             }
         }
@@ -285,9 +293,7 @@ impl LoggedBatches<'_> {
         seen: VersionVector,
         deadline: Instant,
     ) -> Result<FirstRead, ReadError> {
-        let (table, key) = (Arc::clone(&changed.table), changed.key.clone());
-        let is_strict = changed.writes.iter().any(|(write, _)| write.is_strict);
-        let read = RowRead { is_strict, ..RowRead::new(table, key, changed.level) };
+        let read = changed.read();
         let mut found =
             self.coordinator.read_first(&read, ReadPurpose::StampAhead, deadline).await?;
         if !found.row.vector().includes(&seen) {

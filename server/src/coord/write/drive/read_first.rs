@@ -64,8 +64,8 @@ pub(in crate::coord) struct FirstRead {
     pub(in crate::coord) row: Siblings,
     pub(in crate::coord) replaceable: Replaceable,
     pub(in crate::coord) warnings: WriteWarnings,
-    /// Whether too few replicas have responded to tell that the row exists: at most half of those
-    /// that were asked.
+    /// Whether too few replicas have responded to tell that the row exists: fewer than half of
+    /// those that were asked.
     pub(in crate::coord) has_failed: bool,
     /// The local row, if `row` leaves it to the stamp and it is small.
     pub(in crate::coord) local: Option<Bytes>,
@@ -193,6 +193,13 @@ impl Coordinator {
             Err(_) => found.warnings.insert(WriteWarning::Unconfirmed),
         }
         Ok(found)
+    }
+
+    /// Whether the read before an UPDATE has only missed its level, such as ALL, because a minority
+    /// of the live replicas was slow. That is no outage, so the UPDATE keeps its guard.
+    pub(in crate::coord) fn has_reached_half(&self, read: &RowRead, error: &ReadError) -> bool {
+        let ReadError::Timeout { received, .. } = *error else { return false };
+        self.plan_read(read).is_ok_and(|plan| 2 * received as usize >= plan.alive.len().max(1))
     }
 
     /// Whether a DELETE in a siblings table takes the context that a SELECT at its level would
@@ -384,7 +391,7 @@ impl Round<'_> {
         if answered + failed < count || 2 * failed > count {
             for row in found {
                 row.warnings.insert(WriteWarning::IncompleteRead);
-                row.has_failed = 2 * answered <= count;
+                row.has_failed = 2 * answered < count;
             }
         }
         Ok(())

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::{StreamExt, stream};
 use repair::changes::Cause;
-use repair::version::{Change, Guard, Replaceable, WriteWarnings};
+use repair::version::{Change, Guard, Replaceable, WriteWarning, WriteWarnings};
 use ring::HostId;
 use schema::{PartitionWrite, ReplicaMutation, RowChange, RowRead};
 use tokio::time::Instant;
@@ -100,6 +100,13 @@ impl WriteInFlight {
             },
             Ok(found) => {
                 self.with_request(|request| found.hand_over(request));
+                Ok(())
+            }
+            Err(error)
+                if purpose == ReadPurpose::Base
+                    && coordinator.has_reached_half(&reads[0], &error) =>
+            {
+                self.with_request(|request| request.warnings.insert(WriteWarning::IncompleteRead));
                 Ok(())
             }
             Err(error) => Err(error),
