@@ -47,7 +47,10 @@ fn retyping(table: &Table, old: &Column, kind: &CqlType) -> String {
     if old.ty.thawed() == kind.thawed() {
         advice(table, old, (&new, kind), &name.to_string())
     } else if is_castable(&old.ty, kind) {
-        advice(table, old, (&new, kind), &format!("CAST({name} AS {kind})"))
+        let advice = advice(table, old, (&new, kind), &format!("CAST({name} AS {kind})"));
+        format!(
+            "{advice}; compare both columns first, because CAST alters a value that does not fit"
+        )
     } else {
         let advice = advice(table, old, (&new, kind), "EXPRESSION");
         format!("{advice}; EXPRESSION must convert {name}, because CAST cannot")

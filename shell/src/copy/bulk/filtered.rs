@@ -149,7 +149,7 @@ async fn run(runner: BulkRunner<'_>, table: &Table, action: &Action) -> Result<S
         return Err(error);
     }
     let tally = tally.into_inner();
-    if removes_rows && tally.total() > 0 && leaves_statics(table, action) {
+    if removes_rows && tally.count(Outcome::Applied) > 0 && leaves_statics(table, action) {
         warn("the static columns keep their values: delete them by their partition key");
     }
     let summary = format!("{verb} {}", Rate { rows: tally.count(Outcome::Applied), took });
@@ -283,19 +283,15 @@ impl RowWriter<'_> {
         self.runner.session.execute(self.write.request(row).await?).await
     }
 
-    /// Whether a row had an expiry, and the result of its false condition shows no regular value.
-    /// In a large table with a TTL, some rows always expire between the scan and the write.
+    /// Whether a row had an expiry, and is gone. The result of a false condition has regular columns
+    /// if the row exists. In a large table with a TTL, some rows always expire after their scan.
     fn has_expired(&self, row: &Match, answer: &Answer) -> bool {
         let is_regular = |name: &str| {
             let mut columns = self.table.columns.iter();
             columns.any(|column| column.role == Role::Regular && column.name == name)
         };
-        let shows_value = |shown: &driver::Row| {
-            let mut columns = shown.columns().iter().enumerate();
-            columns.any(|(at, column)| shown.raw(at).is_some() && is_regular(&column.name))
-        };
         row.versions.iter().all(|version| version.expiries.row != Expiry::Never)
-            && !answer.rows.iter().any(shows_value)
+            && !answer.columns.iter().any(|column| is_regular(&column.name))
     }
 }
 

@@ -243,3 +243,28 @@ fn a_row_that_expires_after_the_scan_is_neither_written_nor_a_failure() -> Resul
     }
     place.finish()
 }
+
+#[test]
+fn a_live_row_whose_only_value_expires_after_the_scan_is_a_failure() -> Result<()> {
+    let cluster = Cluster::builder("bulk-emptied").nodes(1).behind_proxies().with_test_clock();
+    let mut place = Place::of(cluster.start()?, "bulk-emptied", &[])?;
+    let tunnel = Tunnel::to(place.cluster.addresses()[0])?;
+    place.host.clone_from(&tunnel.host);
+    for mode in MODES {
+        place.run(&super::create(mode, mode))?;
+        place.run(&format!(
+            "INSERT INTO app.{mode} (k, c) VALUES (1, 1) USING TTL 9000; \
+             UPDATE app.{mode} USING TTL 600 SET name = 'scanned' WHERE k = 1 AND c = 1"
+        ))?;
+        let bulk = format!("DELETE FROM app.{mode} ALLOW FILTERING");
+        let mut shell = tunnel.hold_at("scanned", || place.begin(&bulk, &place.path("said")))?;
+        place.cluster.advance_clocks(Duration::from_secs(601))?;
+        tunnel.release();
+        let status = shell.wait()?;
+        let said = place.read("said")?;
+        ensure!(!status.success() && said.contains("skipped 1 row that changed"), "{said}");
+        place.run(&bulk)?;
+        ensure!(place.rows(&format!("SELECT * FROM app.{mode}"))?.is_empty());
+    }
+    place.finish()
+}
