@@ -35,7 +35,7 @@ pub(crate) const COMMANDS: &[Topic] = &[
         "CAUSAL [ON|OFF]",
         "shows or sets whether writes replace the versions of a row that you have seen; with ON \
          (or AUTO), the default, an UPDATE first reads a row that you have not seen; with OFF, \
-         an UPDATE is sent USING CONTEXT null, and adds a sibling as an INSERT does",
+         an UPDATE that changes a row adds a sibling, as an INSERT does",
     ),
     topic(&["CLEAR", "CLS"], "CLEAR", "clears the screen"),
     topic(

@@ -9,6 +9,7 @@ use sql::{BatchStatement, DropTable, Literal, Qualified, Statement};
 use types::Value;
 
 use super::paging::Reader;
+use super::write::is_of_existing_row;
 use super::{Shell, ShellError};
 use crate::causal::{
     Read, RewrittenSelect, RewrittenWrite, add_null_context, context_marker, has_in,
@@ -101,8 +102,12 @@ impl Shell {
         };
         let bound = self.bind_context(&mut statement)?.then(|| statement.to_string());
         let text = bound.as_deref().unwrap_or(text);
-        if !self.is_causal && self.ignore_contexts(&mut statement).await? {
-            return self.send_blind(&statement).await;
+        if !self.is_causal {
+            // A refused write of several rows could be partly applied, so it is not tried.
+            let is_single = write_of(&statement).is_some_and(|write| !has_in(&write));
+            if self.ignore_contexts(&mut statement).await? {
+                return self.send_blind(is_single.then_some(text), &statement).await;
+            }
         }
         let is_causal = self.is_causal || showing == Showing::Versions;
         let table = match table_of(&statement) {
@@ -150,7 +155,7 @@ impl Shell {
         Ok(true)
     }
 
-    /// Adds `USING CONTEXT null` to each write that the server would refuse without a context.
+    /// Adds `USING CONTEXT null` to each write that the server may refuse without a context.
     /// Returns whether there was one.
     async fn ignore_contexts(&mut self, statement: &mut Statement) -> Result<bool, ShellError> {
         let mut single = write_of(statement);
@@ -176,8 +181,20 @@ impl Shell {
         Ok(is_changed)
     }
 
-    /// Sends a statement that [`Self::ignore_contexts`] has changed.
-    async fn send_blind(&mut self, statement: &Statement) -> Result<Done, ShellError> {
+    /// Sends a statement that [`Self::ignore_contexts`] has changed, unless the server accepts its
+    /// `original` text.
+    async fn send_blind(
+        &mut self,
+        original: Option<&str>,
+        statement: &Statement,
+    ) -> Result<Done, ShellError> {
+        if let Some(text) = original {
+            match self.send(text.into()).await {
+                Err(ShellError::Execute(error))
+                    if is_of_existing_row(&error) && !error.may_have_applied() => {}
+                sent => return sent,
+            }
+        }
         let sent = self.send(statement.to_string().into()).await;
         // Another client may have created the table again, in another mode.
         if matches!(&sent, Err(ShellError::Execute(error)) if is_invalid(error)) {

@@ -92,7 +92,7 @@ fn writes_and_imports_replace_the_old_rows() -> Result<()> {
     assert_eq!(stored()?, "e,x b,w b, 1,2");
 
     shell("ALTER TABLE t ADD l list<int> STATIC")?;
-    shell(&format!("UPDATE t SET v = 'd', l = l + [7] WHERE k = 1 AND c IN (1, 2)"))?;
+    shell("UPDATE t SET v = 'd', l = l + [7] WHERE k = 1 AND c IN (1, 2)")?;
     assert_eq!(shell("SELECT DISTINCT k, l FROM t")?.stdout, "k,l\n1,[7]\n");
     cluster.finish()
 }

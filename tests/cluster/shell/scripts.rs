@@ -121,6 +121,7 @@ fn causal_off_adds_siblings_and_changes_no_other_statement() -> Result<()> {
     let both = ["a | w", "b | w"].as_slice();
     for (write, table, wanted) in [
         (update("t"), "t", both),
+        (format!("UPDATE t SET v = 'a' {row}"), "t", &["a | w"]),
         ("UPDATE t SET v = 'b' WHERE k IN (1, 2) AND c IN (1)".to_owned(), "t", both),
         (format!("DELETE v FROM t {row}"), "t", &["a | w", "null | w"]),
         (batch(update("latest")), "t", both),
