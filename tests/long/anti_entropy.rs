@@ -257,9 +257,8 @@ fn a_node_whose_data_was_rolled_back_is_filled_behind_its_fence() -> Result<()> 
     load(cluster.addresses()[2], 1_000)?;
     cluster.wait_equal()?;
     for node in cluster.addresses() {
-        let rows =
-            Client::connect(node)?.rows_at("SELECT count(*) FROM app.t", Consistency::One)?;
-        ensure!(rows.integer_at(0, 0)? == 4_000, "{rows:?}");
+        let select = "SELECT sibling_count() FROM app.t";
+        assert_eq!(Client::connect(node)?.rows_at(select, Consistency::One)?.count(), 4_000);
     }
     cluster.finish()
 }

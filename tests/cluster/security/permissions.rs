@@ -25,7 +25,7 @@ const OF_DATA: &[(&str, &[&str])] = &[
     ("SELECT * FROM app.followed USING CHANGES AFTER null", &["SELECT"]),
     ("INSERT INTO app.t (k, c, v) VALUES (1, 1, 1)", &["MODIFY"]),
     ("INSERT INTO app.cells JSON '{\"k\": 1}'", &["MODIFY"]),
-    ("UPDATE app.t SET v = 2 WHERE k = 1 AND c = 2", &["MODIFY"]),
+    ("UPDATE app.t USING CONTEXT null SET v = 2 WHERE k = 1 AND c = 2", &["MODIFY"]),
     ("DELETE FROM app.t WHERE k = 1", &["MODIFY"]),
     ("INSERT INTO app.t (k, c) VALUES (2, 1) RETURNING v", &["MODIFY", "SELECT"]),
     ("UPDATE app.t SET v = 2 WHERE k = 2 AND c = 2 RETURNING v", &["MODIFY", "SELECT"]),

@@ -38,7 +38,7 @@ fn the_second_sibling_is_warned_of_with_both_ways_out_and_the_101st_is_refused()
     let phrase = "row has 100 siblings: read context(), then write USING CONTEXT";
     for statement in [
         "INSERT INTO app.t (k, v) VALUES (1, 'one too many')",
-        "UPDATE app.t SET v = 'one too many' WHERE k = 1",
+        "UPDATE app.t USING CONTEXT null SET v = 'one too many' WHERE k = 1",
     ] {
         let refusal = other.refusal(statement)?;
         ensure!(refusal.code == INVALID && refusal.message.contains(phrase), "{refusal:?}");

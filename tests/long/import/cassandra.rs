@@ -154,7 +154,9 @@ impl Sides {
             self.ensure_same_ttls("SELECT ttl(note) FROM shop.orders LIMIT 1000")?;
         }
         self.target.run("DELETE FROM shop.orders WHERE who = 1 AND n = 2")?;
-        self.target.run("UPDATE shop.orders SET cents = -1 WHERE who = 2 AND n = 3")?;
+        let using = if mode == "siblings" { "USING CONTEXT null" } else { "" };
+        self.target
+            .run(&format!("UPDATE shop.orders {using} SET cents = -1 WHERE who = 2 AND n = 3"))?;
         self.target.run("INSERT INTO shop.orders (who, n) VALUES (3, -1)")?;
         let changed = match mode {
             "siblings" => "versions: 1 in the source, 2 in the target",
