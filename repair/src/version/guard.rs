@@ -1,7 +1,7 @@
 //! Refuses an UPDATE without a causal context if it would change a live row of a siblings table.
 //!
 //! Such a write replaces nothing, so the old version would stay beside the new one. Replacing what
-//! the replica has found is no cure, because it would drop writes that the client has never seen.
+//! the replica has found would be wrong too: it would drop writes that the client has never seen.
 //!
 //! Invariant: a guarded write never adds a sibling to a version that is live on the stamping node.
 
@@ -18,7 +18,7 @@ pub enum Guard {
     Off,
     /// It is refused if it would change one of them. Otherwise it succeeds and writes nothing.
     Changes {
-        /// The ids of the dropped columns in ascending order. Clearing them is no change.
+        /// The ids of the dropped columns in ascending order. Their values are not compared.
         dropped: Vec<u32>,
     },
     /// It is always refused. A client without SELECT could otherwise test the stored values.

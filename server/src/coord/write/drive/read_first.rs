@@ -196,7 +196,7 @@ impl Coordinator {
     }
 
     /// Whether the read before an UPDATE has only missed its level, such as ALL, because a minority
-    /// of the live replicas was slow. That is no outage, so the UPDATE keeps its guard.
+    /// of the live replicas was slow. The UPDATE then keeps its guard.
     pub(in crate::coord) fn has_reached_half(&self, read: &RowRead, error: &ReadError) -> bool {
         let ReadError::Timeout { received, .. } = *error else { return false };
         self.plan_read(read).is_ok_and(|plan| 2 * received as usize >= plan.alive.len().max(1))
