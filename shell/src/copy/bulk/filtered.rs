@@ -149,7 +149,7 @@ async fn run(runner: BulkRunner<'_>, table: &Table, action: &Action) -> Result<S
         return Err(error);
     }
     let tally = tally.into_inner();
-    if removes_rows && tally.count(Outcome::Applied) > 0 && leaves_statics(table, action) {
+    if removes_rows && tally.total() > 0 && leaves_statics(table, action) {
         warn("the static columns keep their values: delete them by their partition key");
     }
     let summary = format!("{verb} {}", Rate { rows: tally.count(Outcome::Applied), took });
