@@ -33,7 +33,13 @@ impl Balancer {
         Self { prefers_proposer: true, ..self }
     }
 
-    fn allows(&self, node: &Node, request: &RoutingInfo<'_>, cluster: &ClusterState) -> bool {
+    /// Whether this node may coordinate the request.
+    pub(crate) fn allows(
+        &self,
+        node: &Node,
+        request: &RoutingInfo<'_>,
+        cluster: &ClusterState,
+    ) -> bool {
         let Some(datacenter) = &self.datacenter else { return true };
         !ours(request.consistency).is_local()
             || node.datacenter == self.datacenter

@@ -4,9 +4,10 @@
 //!
 //! Invariant: requests go to the node that responded last. The policy switches only if that node is
 //! disconnected or fails a retryable request, and it then stays with the new node. It prefers a
-//! node in the same data center, which keeps the meaning of local consistency levels.
+//! node in the same data center. A request at a local consistency level never leaves the data
+//! center of the first node.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use scylla::cluster::{ClusterState, NodeRef};
@@ -16,22 +17,38 @@ use scylla::policies::load_balancing::{
 use scylla::routing::Shard;
 use uuid::Uuid;
 
+use crate::balancer::Balancer;
+
 /// Prefers the node that responded last.
 #[derive(Debug, Default)]
 pub(crate) struct Home {
     node: Mutex<Option<Uuid>>,
     others: DefaultPolicy,
+    /// The policy near the first node.
+    balancer: OnceLock<Arc<Balancer>>,
 }
 
 impl Home {
     /// Starts with this node. If there is none, the first response decides.
     pub(crate) fn begin_at(&self, node: Option<NodeRef<'_>>) {
-        *self.node() = node.map(|node| node.host_id);
+        if let Some(node) = node {
+            self.move_to(node);
+        }
+    }
+
+    /// Returns the policy for requests that go to a replica instead of the preferred node.
+    pub(crate) fn balancer(&self) -> Arc<Balancer> {
+        self.balancer.get().cloned().unwrap_or_default()
     }
 
     /// Returns the preferred node, if it is a member of the cluster.
     pub(crate) fn member<'a>(&self, cluster: &'a ClusterState) -> Option<NodeRef<'a>> {
         cluster.get_node_by_host_id((*self.node())?)
+    }
+
+    fn move_to(&self, node: NodeRef<'_>) {
+        self.balancer.get_or_init(|| Arc::new(Balancer::near(Some(node))));
+        *self.node() = Some(node.host_id);
     }
 
     fn node(&self) -> MutexGuard<'_, Option<Uuid>> {
@@ -46,7 +63,8 @@ impl LoadBalancingPolicy for Home {
         cluster: &'a ClusterState,
     ) -> Option<(NodeRef<'a>, Option<Shard>)> {
         let connected = self.member(cluster).filter(|node| node.is_connected());
-        connected.map(|node| (node, None)).or_else(|| self.fallback(request, cluster).next())
+        let allowed = connected.filter(|node| self.balancer().allows(node, request, cluster));
+        allowed.map(|node| (node, None)).or_else(|| self.fallback(request, cluster).next())
     }
 
     fn fallback<'a>(
@@ -56,12 +74,14 @@ impl LoadBalancingPolicy for Home {
     ) -> FallbackPlan<'a> {
         let datacenter = self.member(cluster).map(|node| &node.datacenter);
         let mut plan: Vec<_> = self.others.fallback(request, cluster).collect();
+        let balancer = self.balancer();
+        plan.retain(|(node, _)| balancer.allows(node, request, cluster));
         plan.sort_by_cached_key(|(it, _)| (!it.is_connected(), Some(&it.datacenter) != datacenter));
         Box::new(plan.into_iter())
     }
 
     fn on_request_success(&self, _: &RoutingInfo<'_>, _: Duration, node: NodeRef<'_>) {
-        *self.node() = Some(node.host_id);
+        self.move_to(node);
     }
 
     fn name(&self) -> String {

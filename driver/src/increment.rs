@@ -133,9 +133,12 @@ impl Session {
         let mut attempts = Attempts::default();
         let retried = async {
             let mut backoff = Backoff::default();
+            // If the requests waited themselves, the time limit would make their outcome unknown.
+            let mut forming = self.forming_wait(None);
             loop {
                 match self.attempt_increment(&increment, &mut attempts).await {
                     Ok(answer) => return Ok::<_, IncrementError>(answer),
+                    Err(error) if forming.allows_retry(&error) => attempts.record(error),
                     Err(error) => attempts.fail(error)?,
                 }
                 backoff.pause().await;
@@ -153,12 +156,13 @@ impl Session {
         let key = if let Some(key) = attempts.key_to_repeat() {
             key
         } else {
-            let answer = self.execute(increment.key_request()).await?;
+            let answer =
+                self.execute(increment.key_request().forming_limit(Duration::ZERO)).await?;
             let key = answer.rows.first().and_then(|row| row.raw(0)).cloned();
             key.ok_or_else(|| ExecuteError::malformed("it has no idempotency key"))?
         };
         attempts.send(key.clone());
-        self.execute(increment.update_request(key)).await
+        self.execute(increment.update_request(key).forming_limit(Duration::ZERO)).await
     }
 
     /// Returns the statement that selects an idempotency key for a partition of this table.

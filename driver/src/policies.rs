@@ -120,7 +120,8 @@ impl Builder {
     /// Sets the retry policy. Writes are not marked idempotent, so the policies of `scylla` do not
     /// retry a write that may have been applied. A policy that did would create duplicate siblings,
     /// and count increments twice. Conditional statements ignore this setting. The session itself
-    /// then sends no read of a stalled node to another one.
+    /// then sends no read of a stalled node to another one, and its
+    /// [forming limit](crate::Session::set_forming_limit) begins as zero.
     ///
     /// ```
     /// use std::sync::Arc;

@@ -1,10 +1,9 @@
 //! Requests: statement text or a prepared statement with its values, plus execution options.
 
 use std::num::NonZeroU16;
-use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
-use scylla::policies::load_balancing::DefaultPolicy;
 use scylla::serialize::row::SerializeRow;
 use scylla::statement::prepared::PreparedStatement;
 use scylla::statement::{Consistency as Theirs, SerialConsistency};
@@ -38,6 +37,9 @@ pub struct Request {
     pub(crate) serial: Option<Consistency>,
     /// The host id of the preferred coordinator.
     pub(crate) coordinator: Option<Uuid>,
+    /// Whether the statement is [routed](Prepared::routed).
+    pub(crate) is_routed: bool,
+    pub(crate) forming_limit: Option<Duration>,
 }
 
 /// The statement to execute.
@@ -63,6 +65,8 @@ impl Request {
             is_traced: false,
             serial: None,
             coordinator: None,
+            is_routed: false,
+            forming_limit: None,
         }
     }
 
@@ -80,6 +84,21 @@ impl Request {
     #[must_use]
     pub fn at(self, level: Consistency) -> Self {
         Self { level: Some(level), ..self }
+    }
+
+    /// Overrides the session's [forming limit](crate::Session::set_forming_limit) for this request.
+    ///
+    /// ```
+    /// use std::time::Duration;
+    /// use starling_driver::{Consistency, Request};
+    ///
+    /// // The caller falls back to a lower level, so the request need not wait for more nodes.
+    /// let read = Request::from("SELECT owner, age FROM app.pets").at(Consistency::All);
+    /// let read = read.forming_limit(Duration::ZERO);
+    /// ```
+    #[must_use]
+    pub fn forming_limit(self, limit: Duration) -> Self {
+        Self { forming_limit: Some(limit), ..self }
     }
 
     /// Sets the page size in rows.
@@ -202,6 +221,7 @@ pub struct Prepared {
     pub(crate) statement: PreparedStatement,
     markers: Vec<Column>,
     pub(crate) is_conditional: bool,
+    is_routed: bool,
 }
 
 impl Prepared {
@@ -211,11 +231,12 @@ impl Prepared {
             .iter()
             .map(|spec| Column { name: spec.name().to_owned(), kind: kind::known(spec.typ()) })
             .collect();
-        Self { is_conditional: is_conditional(statement.get_statement()), statement, markers }
+        let is_conditional = is_conditional(statement.get_statement());
+        Self { statement, markers, is_conditional, is_routed: false }
     }
 
     /// Routes the statement to a replica of its row, overriding the session's load-balancing
-    /// policy.
+    /// policy. At a local consistency level, it stays in the session's data center.
     ///
     /// ```no_run
     /// use starling_driver::{ExecuteError, Session};
@@ -226,9 +247,8 @@ impl Prepared {
     /// }
     /// ```
     #[must_use]
-    pub fn routed(mut self) -> Self {
-        self.statement.set_load_balancing_policy(Some(Arc::new(DefaultPolicy::default())));
-        self
+    pub fn routed(self) -> Self {
+        Self { is_routed: true, ..self }
     }
 
     /// Returns the bind markers in statement order.
@@ -332,7 +352,8 @@ impl Prepared {
     }
 
     pub(crate) fn request(&self, values: Values) -> Request {
-        Request::new(What::Prepared(Box::new(self.statement.clone()), values), self.is_conditional)
+        let what = What::Prepared(Box::new(self.statement.clone()), values);
+        Request { is_routed: self.is_routed, ..Request::new(what, self.is_conditional) }
     }
 
     fn check(&self, given: usize) -> Result<(), BindError> {

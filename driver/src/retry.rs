@@ -4,7 +4,7 @@
 //! request that may have been executed is retried only if it is idempotent. A repeated write would
 //! create a duplicate sibling, because its context does not cover the first attempt. A repeated
 //! increment would count twice. A conditional statement always uses this policy, and is never
-//! idempotent.
+//! idempotent. `session::forming` repeats a request whose level needs more members.
 
 use scylla::errors::{DbError, RequestAttemptError};
 use scylla::policies::retry::{RequestInfo, RetryDecision, RetryPolicy, RetrySession};

@@ -3,6 +3,7 @@
 mod attempt_log;
 mod batch;
 mod builder;
+mod forming;
 mod schema_change;
 mod send;
 
@@ -10,6 +11,7 @@ use std::net::SocketAddr;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering};
+use std::time::Duration;
 
 use scylla::client::session::Session as Theirs;
 use scylla::cluster::{Node, metadata};
@@ -22,6 +24,7 @@ use types::Consistency;
 
 use self::attempt_log::AttemptLog;
 pub use self::builder::Builder;
+use self::forming::Forming;
 use self::send::Planned;
 use crate::balancer::Balancer;
 use crate::home::Home;
@@ -65,6 +68,7 @@ pub struct Session {
     login: Option<Arc<Login>>,
     /// The protocol code of the default consistency level.
     level: AtomicU16,
+    forming: Forming,
     /// Cached statements for typed rows.
     remembered: StatementCache,
 }
@@ -137,6 +141,11 @@ impl Session {
                 statement.set_tracing(request.is_traced);
                 statement.set_serial_consistency(request.serial.and_then(serial));
                 statement.set_history_listener(Arc::<AttemptLog>::clone(&asked));
+                if request.is_routed
+                    && let Some(policy) = self.replica_policy(level)
+                {
+                    statement.set_load_balancing_policy(Some(policy));
+                }
                 if request.is_conditional {
                     statement.set_retry_policy(Some(Arc::new(Retry)));
                     if let Some(policy) = self.to_proposer.clone() {
@@ -152,7 +161,19 @@ impl Session {
             request.coordinator.map_or(Preference::Sound, Preference::Host)
         };
         let route = self.stalls.as_ref().map(|stalls| statement.route(stalls, preference));
-        Pages { session: self, statement, route, asked, place: Some(PagingState::start()) }
+        let forming_limit = request.forming_limit;
+        let place = Some(PagingState::start());
+        Pages { session: self, statement, route, asked, forming_limit, place }
+    }
+
+    /// Returns the policy of a [routed](Prepared::routed) statement, unless it is the session's.
+    fn replica_policy(&self, level: Consistency) -> Option<Arc<Balancer>> {
+        match &self.home {
+            Some(home) => Some(home.balancer()),
+            // Only the session's policy knows which data center is local.
+            None if level.is_local() => None,
+            None => Some(Arc::default()),
+        }
     }
 
     /// Executes a statement and returns its rows as a stream of Rust values. `T` is a tuple with
@@ -455,6 +476,7 @@ pub struct Pages<'a> {
     statement: Planned,
     route: Option<Arc<Route>>,
     asked: Arc<AttemptLog>,
+    forming_limit: Option<Duration>,
     /// The paging state of the next page, or `None` after the last page.
     place: Option<PagingState>,
 }
@@ -525,8 +547,15 @@ impl Pages<'_> {
 
     pub(crate) async fn fetch_raw(&mut self) -> Result<QueryResult, ExecuteError> {
         let place = self.place.clone().unwrap_or_else(PagingState::start);
-        let answered = self.statement.send(self.session, self.route.as_deref(), &place).await;
-        let (answer, next) = answered.map_err(|error| self.asked.explain(error))?;
+        let mut forming = self.session.forming_wait(self.forming_limit);
+        let (answer, next) = loop {
+            let answered = self.statement.send(self.session, self.route.as_deref(), &place).await;
+            match answered.map_err(|error| self.asked.explain(error)) {
+                Err(error) if forming.allows_retry(&error) => {}
+                outcome => break outcome?,
+            }
+            forming.pause().await;
+        };
         self.place = match next.into_paging_control_flow() {
             ControlFlow::Continue(place) => Some(place),
             ControlFlow::Break(()) => None,

@@ -224,6 +224,8 @@ impl Shell {
 
     /// Executes one command or statement.
     pub(crate) async fn run(&mut self, item: &str) -> Result<Next, ShellError> {
+        // Only COPY waits for a forming cluster. A statement is quicker to repeat by hand.
+        self.session.set_forming_limit(Duration::ZERO);
         let command = Command::parse(item);
         self.is_running = !matches!(
             command,
@@ -279,6 +281,7 @@ impl Shell {
         if let Some(table) = copy.imported() {
             self.doubt_contexts(table).await;
         }
+        self.session.set_forming_limit(Session::FORMING_LIMIT);
         let copier = Copier { session: &self.session, input_is_taken: self.input_is_taken };
         let said = copier.run(copy).await?;
         Ok(self.output.screen.say(&said)?)

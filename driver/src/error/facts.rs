@@ -80,7 +80,7 @@ impl ExecuteError {
     /// ```
     pub fn is_passing(&self) -> bool {
         match self {
-            Self::Server(error) => error.kind.is_passing() && !error.message.contains(NEVER_MET),
+            Self::Server(error) => error.kind.is_passing() && !self.is_never_met(),
             Self::NotConnected { .. } | Self::Lost { .. } | Self::Silent { .. } => true,
             Self::Malformed { .. }
             | Self::RowType { .. }
@@ -88,6 +88,20 @@ impl ExecuteError {
             | Self::Keyspace { .. }
             | Self::NotAgreed { .. } => false,
         }
+    }
+
+    /// Whether the cluster has too few members for the consistency level, even if all are up. The
+    /// session returns this error after its [forming limit](crate::Session::set_forming_limit).
+    ///
+    /// ```
+    /// use starling_driver::ExecuteError;
+    ///
+    /// assert!(!ExecuteError::NotConnected { why: "refused".to_owned() }.is_never_met());
+    /// ```
+    pub fn is_never_met(&self) -> bool {
+        matches!(self, Self::Server(error)
+            if matches!(error.kind, ServerErrorKind::Unavailable { .. })
+                && error.message.contains(NEVER_MET))
     }
 
     fn kind(&self) -> Option<&ServerErrorKind> {

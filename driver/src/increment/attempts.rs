@@ -37,15 +37,20 @@ impl Attempts {
     /// Records the error of the UPDATE or of the request for a key. Returns the final error if
     /// another attempt cannot help.
     pub(super) fn fail(&mut self, error: ExecuteError) -> Result<(), IncrementError> {
-        if let Some(key) = self.in_flight.take().filter(|_| error.may_have_applied()) {
-            self.uncertain = Some(key);
-        }
+        self.record(error.clone());
         if error.is_passing() || (is_key_unusable(&error) && self.uncertain.is_none()) {
-            self.last_error = Some(error);
             Ok(())
         } else {
             Err(self.error(error))
         }
+    }
+
+    /// Records an error after which there is another attempt.
+    pub(super) fn record(&mut self, error: ExecuteError) {
+        if let Some(key) = self.in_flight.take().filter(|_| error.may_have_applied()) {
+            self.uncertain = Some(key);
+        }
+        self.last_error = Some(error);
     }
 
     /// Returns the final error when the time limit is reached.

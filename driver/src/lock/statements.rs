@@ -1,5 +1,7 @@
 //! The statements on a table of locks. `docs/how-to/locks.md` shows them for other drivers.
 
+use std::time::Duration;
+
 use scylla::serialize::row::SerializeRow;
 use types::Consistency;
 use uuid::Uuid;
@@ -108,6 +110,8 @@ async fn write(
     values: impl SerializeRow,
 ) -> Result<bool, ExecuteError> {
     let request = bind(session, statement, values).await?.at(Consistency::Quorum);
+    // A lease counts from before this request, so only the read waits for a forming cluster.
+    let request = request.forming_limit(Duration::ZERO);
     session.execute(request).await?.applied().map_err(ExecuteError::malformed)
 }
 

@@ -7,13 +7,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::{Either, select};
+use scylla::errors::ExecutionError;
 use scylla::statement::batch::{Batch, BatchType};
 use uuid::Uuid;
 
 use super::{AttemptLog, Session};
-use crate::balancer::Balancer;
 use crate::request::{What, theirs};
-use crate::stalls::Preference;
+use crate::stalls::{Preference, Route};
+use crate::values::Values;
 use crate::{ExecuteError, Prepared, Request};
 
 impl Session {
@@ -71,8 +72,7 @@ impl Session {
         batch.set_is_idempotent(writes.iter().all(|write| write.is_idempotent));
         batch.set_history_listener(Arc::<AttemptLog>::clone(&asked));
         if let Some(home) = &self.home {
-            let balancer = Balancer::near(home.member(&self.theirs.get_cluster_state()));
-            batch.set_load_balancing_policy(Some(Arc::new(balancer)));
+            batch.set_load_balancing_policy(Some(home.balancer()));
         }
         let mut values = Vec::with_capacity(writes.len());
         for write in writes {
@@ -91,8 +91,25 @@ impl Session {
         if let Some(route) = route.clone() {
             batch.set_load_balancing_policy(Some(route));
         }
-        let sent = pin!(self.theirs.batch(&batch, values));
-        let answered = match self.stalls.as_ref().zip(route.as_deref()) {
+        let mut forming = self.forming_wait(None);
+        loop {
+            let answered = self.send_batch(&batch, &values, route.as_deref()).await;
+            match answered.map_err(|error| asked.explain(error)) {
+                Err(error) if forming.allows_retry(&error) => {}
+                outcome => return outcome,
+            }
+            forming.pause().await;
+        }
+    }
+
+    async fn send_batch(
+        &self,
+        batch: &Batch,
+        values: &[Values],
+        route: Option<&Route>,
+    ) -> Result<(), ExecutionError> {
+        let sent = pin!(self.theirs.batch(batch, values));
+        let answered = match self.stalls.as_ref().zip(route) {
             Some((stalls, route)) => {
                 match select(sent, pin!(stalls.stalled(route, || false))).await {
                     Either::Left((answered, _)) => answered,
@@ -101,7 +118,7 @@ impl Session {
             }
             None => sent.await,
         };
-        answered.map(drop).map_err(|error| asked.explain(error))
+        answered.map(drop)
     }
 
     /// Returns the sorted host ids of the replicas of the row with these values. Returns an empty

@@ -9,6 +9,7 @@ use scylla::client::session_builder::SessionBuilder;
 use types::Consistency;
 
 use super::Session;
+use super::forming::{Forming, Log};
 use crate::ConnectError;
 use crate::balancer::Balancer;
 use crate::home::Home;
@@ -54,6 +55,7 @@ pub struct Builder {
     pub(crate) policies: Policies,
     stays: bool,
     caches_tables: bool,
+    log: Log,
 }
 
 impl Builder {
@@ -67,6 +69,7 @@ impl Builder {
             policies: Policies::default(),
             stays: false,
             caches_tables: true,
+            log: Log::default(),
         }
     }
 
@@ -143,6 +146,7 @@ impl Builder {
 
     /// Sends all requests to one coordinator, as a shell user expects. This is the node behind
     /// the first contact point. If it becomes unreachable, the session switches to another node.
+    /// Requests at local consistency levels never leave the data center of the first coordinator.
     ///
     /// ```
     /// let builder = starling_driver::Session::builder().contact("db1.example").stay();
@@ -161,6 +165,16 @@ impl Builder {
     /// ```
     pub fn without_tables(self) -> Self {
         Self { caches_tables: false, ..self }
+    }
+
+    /// Passes the session's warnings to `log`, instead of printing them to standard error. The
+    /// session warns when it begins to [wait for a forming cluster](Session::set_forming_limit).
+    ///
+    /// ```
+    /// let builder = starling_driver::Session::builder().log(|warning| println!("{warning}"));
+    /// ```
+    pub fn log(self, log: impl Fn(&str) + Send + Sync + 'static) -> Self {
+        Self { log: Log(Arc::new(log)), ..self }
     }
 
     /// Connects to the cluster.
@@ -236,6 +250,8 @@ impl Builder {
             to_proposer = Some(Arc::new(Balancer::near(first).proposer_first()));
         }
         let level = AtomicU16::new(self.level.code());
+        let forming_limit =
+            if self.policies.has_retry() { Duration::ZERO } else { Session::FORMING_LIMIT };
         let session = Arc::new(session);
         Ok(Session {
             stalls: self.policies.stall_detector(&session).filter(|_| !self.stays),
@@ -246,6 +262,7 @@ impl Builder {
             to_proposer,
             login,
             level,
+            forming: Forming::new(forming_limit, self.log),
             remembered: StatementCache::default(),
         })
     }

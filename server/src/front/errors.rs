@@ -359,7 +359,7 @@ impl Front {
         }
         let members = snapshot.value.members.iter().map(|member| member.host);
         let down = snapshot.node_names(members.filter(|host| !view.alive.contains(host)));
-        // Our drivers recognize the words "can never be met", and do not retry.
+        // Our drivers recognize the words "can never be met", and retry for only 15 seconds.
         if let Some(name) = keyspaces.iter().find(|name| view.can_never_meet(name, consistency)) {
             error.message = format!(
                 "{}; this level can never be met for keyspace {name} with the current members: use \

@@ -278,7 +278,7 @@ fn settle(
     done: Vec<(Rows, UnitOutcome)>,
 ) -> Result<(), CopyError> {
     for (rows, written) in done {
-        if let Some(error) = written.denied {
+        if let Some(error) = written.fatal {
             return Err(error.into());
         }
         for (place, reason) in &written.failed {

@@ -4,6 +4,7 @@
 //! such an import reads at its own level, so that it works wherever one at QUORUM does.
 
 use std::sync::Once;
+use std::time::Duration;
 
 use driver::{Answer, ExecuteError, Request, ServerErrorKind, Session};
 use types::Consistency;
@@ -44,7 +45,12 @@ impl<'a> Lookup<'a> {
     ) -> Result<Answer, ExecuteError> {
         let own = self.session.consistency();
         let level = if needs_all { Consistency::All } else { seeing(own) };
-        match self.session.execute(request.clone().at(level)).await {
+        let mut first = request.clone().at(level);
+        if level != own {
+            // The import waits only for the nodes that its own level needs.
+            first = first.forming_limit(Duration::ZERO);
+        }
+        match self.session.execute(first).await {
             Err(ExecuteError::Server(error))
                 if seeing(own) != own
                     && matches!(error.kind, ServerErrorKind::Unavailable { .. }) => {}

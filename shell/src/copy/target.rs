@@ -101,6 +101,9 @@ impl<'a> Target<'a> {
             for (place, outcome) in places.into_iter().zip(writer.write_all(&own).await) {
                 outcomes[place] = outcome;
             }
+            if let Some(fatal) = outcomes.iter().find(|outcome| outcome.fatal.is_some()) {
+                return vec![fatal.clone(); units.len()];
+            }
         }
         outcomes
     }
@@ -159,7 +162,7 @@ impl<'a> Target<'a> {
         };
         if let Some((_, why)) = shared.failed.first() {
             let failure = UnitOutcome::failure(lines.len(), why);
-            return UnitOutcome { denied: shared.denied, ..failure };
+            return UnitOutcome { fatal: shared.fatal, ..failure };
         }
         let Some(writer) = self.row_writer(&lines[0]) else {
             return UnitOutcome { there: lines.len().saturating_sub(shared.rows), ..shared };

@@ -17,6 +17,7 @@
 //! not in the file. So does that of `INSERT … SELECT`, if the row is present with other expiries.
 
 use std::fmt::Write as _;
+use std::time::Duration;
 
 use bytes::Bytes;
 use driver::{BindError, ConflictMode, ExecuteError, Prepared, Request, Row, ServerErrorKind};
@@ -94,8 +95,8 @@ pub(super) struct UnitOutcome {
     pub(super) is_again: bool,
     /// The index in the unit and the reason for each failed row.
     pub(super) failed: Vec<(usize, String)>,
-    /// The error if a permission is missing. It ends the import, because all rows would fail.
-    pub(super) denied: Option<ExecuteError>,
+    /// An error that ends the import, because all rows would fail.
+    pub(super) fatal: Option<ExecuteError>,
 }
 
 impl UnitOutcome {
@@ -106,7 +107,7 @@ impl UnitOutcome {
 
     /// The outcome of a single row that failed because of `error`.
     pub(super) fn failure_of(error: &ExecuteError, why: &str) -> Self {
-        Self { denied: is_denied(error).then(|| error.clone()), ..Self::failure(1, why) }
+        Self { fatal: is_fatal(error).then(|| error.clone()), ..Self::failure(1, why) }
     }
 }
 
@@ -235,13 +236,13 @@ impl<'a> Writer<'a> {
         });
         let error = match sent.await {
             Ok(()) => None,
-            Err(error) if is_transient(&error) => Some(error.to_string()),
-            Err(error) if is_denied(&error) => {
+            Err(error) if is_fatal(&error) => {
                 return vec![
-                    UnitOutcome { denied: Some(error), ..UnitOutcome::default() };
+                    UnitOutcome { fatal: Some(error), ..UnitOutcome::default() };
                     units.len()
                 ];
             }
+            Err(error) if is_transient(&error) => Some(error.to_string()),
             Err(_) => return self.write_each(units).await,
         };
         let outcome = |rows: &&[Line]| match &error {
@@ -322,6 +323,7 @@ impl<'a> Writer<'a> {
     pub(super) async fn is_doubled(&self, rows: &[Line]) -> Result<bool, ExecuteError> {
         let Some(siblings) = &self.siblings else { return Ok(false) };
         let request = self.select(siblings, &rows[0])?.at(Consistency::All);
+        let request = request.forming_limit(Duration::ZERO);
         let answer = self.retries.of(|| self.lookup.session.execute(request.clone())).await?;
         let living = self.living(siblings, answer.rows);
         let (_, left) = self.pair(rows, 0..rows.len(), &living);
@@ -479,7 +481,10 @@ impl<'a> Work<'a> {
             PriorWrites::Old | PriorWrites::None => "",
         };
         let why = format!("{error}{unknown}");
-        self.written.denied = is_denied(error).then(|| error.clone());
+        // Only the lookups of some rows need all replicas, so the other rows can be written.
+        let is_lookup = error.level() == Some(Consistency::All)
+            && self.writer.lookup.session.consistency() != Consistency::All;
+        self.written.fatal = (is_fatal(error) && !is_lookup).then(|| error.clone());
         self.written.failed.extend(self.missing.drain(..).map(|row| (row, why.clone())));
     }
 
@@ -573,7 +578,7 @@ impl<'a> Work<'a> {
                 Err(error) if context.is_some() && !self.must_replace && is_refused(&error) => {
                     self.written.is_beside = true;
                 }
-                Err(error) if is_transient(&error) || is_denied(&error) => {
+                Err(error) if is_transient(&error) || is_fatal(&error) => {
                     self.context = context;
                     if error.may_have_applied() {
                         self.doubt = PriorWrites::Unanswered;
@@ -595,6 +600,9 @@ pub(super) fn is_refused(error: &ExecuteError) -> bool {
     matches!(error, ExecuteError::Server(error) if error.kind == ServerErrorKind::Invalid)
 }
 
-fn is_denied(error: &ExecuteError) -> bool {
-    matches!(error, ExecuteError::Server(error) if error.kind == ServerErrorKind::Unauthorized)
+/// Whether a permission is missing, or the cluster has too few members for the level.
+fn is_fatal(error: &ExecuteError) -> bool {
+    let is_denied = matches!(error, ExecuteError::Server(error)
+        if error.kind == ServerErrorKind::Unauthorized);
+    is_denied || error.is_never_met()
 }

@@ -10,7 +10,7 @@ use driver::scylla::policies::address_translator::{AddressTranslator, Untranslat
 use driver::{Builder, ConnectError, ServerErrorKind, Session};
 
 use super::{ADMIN, Access, AccessError};
-use crate::common::screen::note;
+use crate::common::screen::{note, warn};
 
 impl Access {
     /// Connects to the contact points, given as `host:port`. Also returns the access that worked.
@@ -19,7 +19,7 @@ impl Access {
         builder: Builder,
         hosts: &[String],
     ) -> Result<(Session, Self), AccessError> {
-        let builder = hosts.iter().fold(builder, Builder::contact);
+        let builder = hosts.iter().fold(builder.log(warn), Builder::contact);
         let mut access = self.clone();
         // Each further attempt adds the password or TLS, so there are at most three.
         loop {
