@@ -108,11 +108,11 @@ class Rows(unittest.TestCase):
         db.table(name, n=max, note=starling.newest).change("a", assign())
         self.assertEqual([(row.note, row.n) for row in carts.versions("a")], [(None, 5)])
 
-    def test_a_change_that_races_with_a_delete_keeps_its_whole_row(self):
-        carts = db.table(create(), items=CausalSet)
-        carts.change("a", assign(items={"tea"}, note="gift"))
-        written = carts.change("a", lambda c: (carts.delete("a"), c.items.add("jam")))
-        self.assertEqual(carts.get("a"), written)
+    def test_a_row_that_change_has_created_exists_without_values(self):
+        carts = db.table(create())
+        carts.change("a", lambda c: c.tags.add("tea"))
+        emptied = carts.change("a", lambda c: c.tags.remove("tea"))
+        self.assertEqual(carts.get("a"), emptied)
 
     def test_a_sibling_is_the_row_that_its_writer_saw(self):
         carts = db.table(create(), n=max, tags=starling.union)
@@ -180,23 +180,19 @@ class Rows(unittest.TestCase):
             table.change(set("abcdef"), assign())
             self.assertEqual(table.get(list("fedcba")), Row(k=set("abcdef")))
 
-    def test_a_ttl_covers_the_row(self):
-        tables = []
-        for mode in MODES:
-            name = create(mode=mode)
-            tables.append(carts := db.table(name))
-            carts.change("a", assign(note="gift", tags={"x"}))
-            carts.change("a", assign(), ttl=1000)
-            self.assertIn(db.execute(f"SELECT ttl(note) AS s FROM {name}")[0].s, range(500, 1002))
-            carts.change("a", assign(), ttl=1)
-        wait_until(lambda: not any(carts.get("a") for carts in tables))
+    def test_a_new_row_gets_the_ttl(self):
+        tables = [db.table(create(mode=mode)) for mode in MODES]
+        for carts in tables:
+            carts.change("a", assign(note="gift", tags={"x"}), ttl=1)
+            carts.change("b", assign(), ttl=1)
+        wait_until(lambda: not any([*carts.find()] for carts in tables))
 
     def test_an_open_table_survives_alter_table(self):
         for ttl in None, 1000:
             name = create()
             carts = db.table(name)
             db.execute(f"ALTER TABLE {name} ADD later int")
-            db.execute(f"INSERT INTO {name} (who, later) VALUES ('a', 7)")
+            db.execute(f"INSERT INTO {name} (who, later) VALUES ('a', 7) USING TTL 500")
             carts.change("a", assign(n=1), ttl=ttl)
             db.execute(f"ALTER TABLE {name} DROP note")
             self.assertEqual(carts.get("a"), Row(who="a", items={}, tags=set(), n=1, later=7))

@@ -17,10 +17,6 @@ CAUSAL_MODES = ["siblings", "merge"]
 DAY = date(2026, 5, 1)
 
 
-def exact(name, **rules):
-    return db.table(name, **rules).using(edits_only=True)
-
-
 def joined(values):
     return "+".join(sorted(values))
 
@@ -37,21 +33,58 @@ class Edits(unittest.TestCase):
     def test_other_columns_keep_their_values_and_expiry(self):
         for mode in MODES:
             name = create(mode=mode)
-            carts = exact(name, tags=union, **({} if mode == "lww" else {"note": newest}))
+            carts = db.table(name, tags=union, **({} if mode == "lww" else {"note": newest}))
             carts.using(ttl=1000).put("old", note="old", n=1)
             for key in "missing", "old":
                 race(carts, key, assign(note="new"), lambda cart: cart.tags.add("tea"))
                 self.assertEqual((carts.get(key).note, carts.get(key).tags), ("new", {"tea"}))
             carts.change("old", lambda cart: cart.tags.add("jam"))
-            carts.using(ttl=0).update("old", note="lasting")
+            carts.update("old", note="newer")
             [row] = db.execute(f"SELECT ttl(n) AS left FROM {name} WHERE who = 'old'")
             self.assertTrue(row.left)
 
+    def test_concurrent_edits_of_two_columns_survive_without_options(self):
+        for mode, exists in itertools.product(MODES, [False, True]):
+            carts = db.table(create(mode=mode))
+            if exists:
+                carts.put("a", note="old", n=1)
+            race(carts, "a", assign(note="new"), assign(n=2))
+            versions = carts.versions("a")
+            self.assertIn("new", [cart.note for cart in versions])
+            self.assertIn(2, [cart.n for cart in versions])
+            self.assertTrue(mode == "siblings" or len(versions) == 1)
+
+    def test_put_replaces_a_row_of_a_siblings_table_only_with_a_context(self):
+        carts = db.table(create(), tags=union)
+        for _ in range(2):
+            carts.put("a", tags={"bread"})
+        _, context = carts.read("a")
+        with self.assertRaisesRegex(starling.Conflict, r'"tags".*change\(\)') as caught:
+            carts.put("a", tags={"bread", "tea"})
+        self.assertEqual([cart.tags for cart in caught.exception.versions], [{"bread"}])
+        for item in "tea", "milk":
+            carts.put("a", tags={item}, context=context)
+        self.assertEqual(carts.get("a").tags, {"tea", "milk"})
+        self.assertRaises(starling.Conflict, carts.put, "a", tags={"milk"})
+
+    def test_update_takes_a_context_unless_a_column_has_that_name(self):
+        for mode in CAUSAL_MODES:
+            carts = db.table(create(mode=mode), note=joined)
+            carts.put("a", note="old")
+            _, context = carts.read("a")
+            for note in "xy":
+                carts.update("a", note=note, context=context)
+            self.assertEqual(carts.get("a").note, "x+y")
+            table = db.table(create("k int PRIMARY KEY, context text", mode))
+            table.put(1, context="cafe")
+            table.update(1, context="bar")
+            self.assertEqual(table.get(1).context, "bar")
+
     def test_adding_a_present_item_outlives_a_removal(self):
         for mode, column in itertools.product(MODES, ["items", "tags"]):
-            carts = exact(create(mode=mode), items=CausalSet, tags=union)
+            carts = db.table(create(mode=mode), items=CausalSet, tags=union)
             for method, value in ("add", "x"), ("update", ["x"]), ("__ior__", {"x"}):
-                carts.put("a", **{column: {"x"}})
+                carts.update("a", **{column: {"x"}})
 
                 def add(cart, column=column, method=method, value=value):
                     getattr(cart[column], method)(value)
@@ -64,11 +97,11 @@ class Edits(unittest.TestCase):
 
     def test_a_change_beside_a_delete_leaves_only_its_edit(self):
         for mode in MODES:
-            carts = exact(create(mode=mode), items=CausalSet)
+            carts = db.table(create(mode=mode), items=CausalSet)
             carts.put("a", items={"tea"}, note="gift")
             carts.change("a", lambda c, carts=carts: (carts.delete("a"), c.items.add("jam")))
             self.assertEqual((carts.get("a").items, carts.get("a").note), ({"jam"}, None))
-            maps = exact(create(mode=mode))
+            maps = db.table(create(mode=mode))
             maps.put("a", items={"kept": 1, "removed": 1})
             edit = assign(items={"kept": 1, "added": 1})
             maps.change("a", lambda c, maps=maps, edit=edit: (maps.delete("a"), edit(c)))
@@ -87,7 +120,7 @@ class Edits(unittest.TestCase):
     def test_a_key_is_found_in_any_of_its_forms(self):
         columns = "days map<date, int>, deep map<int, frozen<set<date>>>, prices set<decimal>"
         for mode in MODES:
-            table = exact(create(f"k int PRIMARY KEY, {columns}", mode), days=CausalSet)
+            table = db.table(create(f"k int PRIMARY KEY, {columns}", mode), days=CausalSet)
             table.put(1, days={DAY, date.max}, deep={1: {DAY}}, prices={Decimal("1.0")})
             table.change(1, assign(days={DAY}, prices={Decimal("1.00")}))
             table.change(1, lambda row: (row.days.remove(DAY), row.deep[1].remove(DAY)))
@@ -121,7 +154,7 @@ class Edits(unittest.TestCase):
 
     def test_a_context_covers_only_what_it_has_read(self):
         for mode in CAUSAL_MODES:
-            carts = exact(create(mode=mode), note=joined)
+            carts = db.table(create(mode=mode), note=joined)
             carts.put("a", note="old")
             _, context = carts.read("a")
             for note in "xy":
@@ -179,20 +212,21 @@ class Edits(unittest.TestCase):
                 mine.delete(2)
                 self.assertEqual((proxy.delays, theirs.get(2)), ([], job), mode)
 
-    def test_a_ttl_ends_an_inserted_row_and_keeps_concurrent_additions(self):
+    def test_a_renewal_keeps_concurrent_additions_and_put_shortens_a_row(self):
         tables = [db.table(create(mode=mode), tags=union) for mode in MODES]
         for carts in tables:
-            carts.put("a", n=1)
+            carts.using(ttl=500).put("a", n=1)
             race(carts.using(ttl=999), "a", assign(tags={"x"}), assign(tags={"y"}))
             self.assertEqual(carts.get("a").tags, {"x", "y"})
-            carts.change("a", assign(), ttl=1)
+            context = {"context": carts.read("a")[1]} if carts is tables[0] else {}
+            carts.using(ttl=1).put("a", n=1, **context)
         wait_until(lambda: not any(carts.get("a") for carts in tables))
 
     def test_put_and_update_take_any_column_name(self):
         for mode in MODES:
             table = db.table(create("k int PRIMARY KEY, key int, ttl int, sloppy int", mode))
             race(table, 1, assign(key=1), assign(key=2))
-            table.put(1, ttl=3)
+            table.put(1, ttl=3, context=table.read(1)[1] if mode == "siblings" else None)
             table.update(1, sloppy=4)
             self.assertEqual(table.versions(1), [Row(k=1, key=None, ttl=3, sloppy=4)])
 
@@ -205,9 +239,9 @@ class Edits(unittest.TestCase):
             self.assertIsNone(statics.get(1))
             race(statics, 1, assign(s=1, t={1}), assign(s=2))
             statics.change(1, lambda row: row.t.add(2))
-            rows.put((1, 1), n=2)
+            rows.update((1, 1), n=2)
             self.assertEqual([statics.get(1), *statics.find()], [Row(p=1, s=2, t={1, 2})] * 2)
-            statics.put(1)
+            statics.update(1, s=None, t=None)
             self.assertEqual((statics.get(1), rows.get((1, 1))), (None, Row(p=1, c=1, n=2)))
 
     def test_a_view_is_read_only(self):
@@ -244,18 +278,15 @@ class Edits(unittest.TestCase):
         lww = db.table(create(columns, "lww"))
         for table in lww, db.table(name), db.table(name, m=newest), db.table(name, m=CausalSet):
             self.assertRaisesRegex(ValueError, "sloppy", table.change, 1, self.fail, sloppy=True)
-        sloppy = db.table(create(mode="merge")).using(sloppy=True)
-        self.assertRaisesRegex(ValueError, "old values", sloppy.change, "a", assign(), ttl=9)
+        self.assertRaisesRegex(ValueError, "invalid ttl", lww.using, ttl=0.5)
         self.assertRaisesRegex(ValueError, "no contexts", lww.delete, 1, context="")
         self.assertRaisesRegex(ValueError, "no contexts", lww.using, causal=True)
         self.assertRaisesRegex(ValueError, "consistency level", lww.using, consistency="X")
         with self.assertNoLogs("starling"):
-            exact(name, m=newest).change(1, assign())
-        with self.assertLogs("starling") as logs:
             db.table(name, m=newest).change(1, assign())
+        with self.assertLogs("starling") as logs:
             db.table(name, m=newest).change(1, lambda _: {"m": {1: 1}})
-        whole_rows, returned = logs.output
-        self.assertIn("edits_only", whole_rows)
+        [returned] = logs.output
         self.assertIn("returned a dict", returned)
 
 

@@ -158,6 +158,20 @@ def shop():
                 strict.get(customer.name)
         check.assertIn("your cart may be incomplete", customers[0].send("", {}, 200))
         add("jam", "milk")
+        # The only live replica may have missed writes, so an edit can only add.
+        sloppy = db.table("webshop.carts").using(sloppy=True)
+        edits = [
+            lambda cart: setattr(cart, "address", f"{cart.address} 2"),
+            lambda cart: (cart.items.add("egg"), cart.items.discard("tea")),
+            lambda cart: None,
+        ]
+        for edit in edits:
+            check.assertRaisesRegex(starling.Unavailable, "only add", sloppy.change, "c0", edit)
+        with check.assertRaisesRegex(starling.Unavailable, "renew"):
+            sloppy.change("c0", lambda cart: cart.items.add("egg"), ttl=60)
+        # Without that option, stand-ins answer for a row that they have received.
+        check.assertRaisesRegex(starling.Unavailable, "only add", strict.change, "c0", edits[0])
+        customers[0].send("address", customers[0].form() | {"address": "north"})
         # With all replicas down, the edit of an empty row must not replace what the form has read.
         nodes(f"kill {third}")
         lists.change("c0", lambda row: row.items.add("jam"), context=context, sloppy=True)
@@ -165,6 +179,7 @@ def shop():
         wait_until(lambda: lists.get("c0").items == {"tea", "jam"})
         items = ["jam", "milk", "tea"]
         wait_until(lambda: all(it.form()["shown"] == items for it in customers))
+        wait_until(lambda: customers[0].form()["address"] == ["north"])
 
 
 def check_types():

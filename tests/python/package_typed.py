@@ -102,15 +102,20 @@ class Typed(unittest.TestCase):
             db.table(name, likes).change(KEY, assign(), ttl=100)
             self.assertEqual(cells(name, "room"), [])
 
-    def test_half_a_row_is_skipped_and_can_be_deleted(self):
+    def test_half_a_row_raises_unless_it_is_skipped_and_can_be_deleted(self):
         for mode in MODES:
             _, messages = open_messages(mode)
             whole = messages.put(Message("lobby", NOW + timedelta(1), "later"))
-            pages = messages.follow(next(it for it in messages.follow() if it.caught_up).position)
+            position = next(it for it in messages.follow() if it.caught_up).position
             messages.change(KEY, lambda it, t=messages: (t.delete(KEY), it.likes.add("ann")))
             with self.assertRaises(InvalidRow) as caught:
                 messages.get(KEY)
             self.assertEqual(pickle.loads(pickle.dumps(caught.exception)).key, KEY)
+            streams = messages.follow(position), messages.follow(snapshot=True)
+            for rows in messages.find(), messages.range("lobby"), *streams:
+                self.assertRaisesRegex(InvalidRow, "skip_invalid", list, rows)
+            messages = messages.using(skip_invalid=True)
+            pages = messages.follow(position)
             with self.assertLogs("starling") as logs:
                 self.assertEqual([*messages.range("lobby", limit=1), *messages.find()], [whole] * 2)
                 page = next(page for page in pages if page.deleted)
@@ -127,11 +132,22 @@ class Typed(unittest.TestCase):
             db.execute(f"ALTER TABLE {name} ADD later int")
             others = db.table(name, **rules).using(ttl=5000)
             race(others, KEY, assign(other=1, later=3), assign(other=4, later=3))
-            messages.using(ttl=99, causal=causal).put(Message(*KEY, "new"))
+            messages.using(ttl=99, causal=causal).put(Message(*KEY, "hello"))
             [(*values, own, other)] = cells(name, "other, later, ttl(text), ttl(other)")
             self.assertEqual((values, own <= 100, 4000 < other < 5002), ([4, 3], True, True))
 
-    def test_ttl_covers_only_the_edit(self):
+    def test_put_needs_a_context_to_replace_a_row_of_a_siblings_table(self):
+        name, messages = open_messages("siblings")
+        db.table(name).update(KEY, other=1)
+        message, context = messages.read(KEY)
+        messages.put(message)
+        self.assertRaises(starling.Conflict, messages.put, replace(message, text="new"))
+        self.assertRaises(starling.Conflict, messages.put_many, [replace(message, text="new")])
+        message, context = messages.read(KEY)
+        messages.put(replace(message, text="new"), context=context)
+        self.assertEqual(cells(name, "text, other"), [("new", 1)])
+
+    def test_in_a_permanent_row_ttl_covers_only_the_edit(self):
         for mode, causal in [*((mode, False) for mode in MODES), ("siblings", True)]:
             name, messages = open_messages(mode)
             race(messages, KEY, like("ann"), like("bob"))
@@ -242,7 +258,7 @@ class Typed(unittest.TestCase):
 
         name = create(SLOT)
         db.table(name).put((1, 2), n=1)
-        table = db.table(name, Doubled)
+        table = db.table(name, Doubled).using(skip_invalid=True)
         with self.assertLogs("starling") as logs:
             table.put(Doubled(1, 1, number=1))
             self.assertEqual([it.n for it in table.find()], [4])
@@ -280,7 +296,6 @@ class Typed(unittest.TestCase):
             (TypeError, "C.text.*SecretStr", opening(**key, text=pydantic.SecretStr)),
             (TypeError, "expected Message", lambda: messages.put(vars(good))),
             (ValueError, "sloppy", lambda: messages.change(KEY, id, sloppy=True, create=False)),
-            (ValueError, "only edits", lambda: messages.using(edits_only=False)),
             (ValueError, "either", lambda: messages.range("lobby", after=NOW, start=NOW)),
             (ValueError, "a bound", lambda: messages.range("lobby", end=(NOW, 1))),
             (ValueError, "partition key", lambda: messages.range(None)),

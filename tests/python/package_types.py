@@ -1,4 +1,4 @@
-"""Takes values of every CQL type through `change` with `edits_only`. Usage as in `package.py`.
+"""Takes values of every CQL type through `change`. Usage as in `package.py`.
 
 Row 1 gets random edits, and row 2 the same in plain CQL. Both must then have the same bytes.
 `TYPES_SEED` selects other edits.
@@ -142,7 +142,7 @@ class Types(unittest.TestCase):
         # Python cannot read these two exactly, so any write of them would show.
         untouched = "blank = blobAsInt(0x), zeros = {0.0, -0.0}" + (counter and ", hits += 3")
         db.execute(f"UPDATE {name} SET {untouched} WHERE k IN (1, 2)")
-        table = db.table(name).using(edits_only=True)
+        table = db.table(name)
         for step in range(STEPS):
             edits = {
                 column: draw(chance, column, kind.partition("<")[0], values)

@@ -50,7 +50,9 @@ async def lifespan(app: FastAPI) -> AsyncIterator[None]:
         replication = {"class": "SimpleStrategy", "replication_factor": replicas}
         await db.execute(f"CREATE KEYSPACE IF NOT EXISTS chat WITH replication = {replication}")
         await db.execute(TABLE)
-        app.state.messages = await db.table("chat.messages", Message)
+        messages = await db.table("chat.messages", Message)
+        # A like that has raced a delete leaves a row without text, which the history omits.
+        app.state.messages = messages.using(skip_invalid=True)
         yield
 
 
@@ -113,7 +115,7 @@ async def unlike(messages: Messages, key: Key, who: Name) -> Message:
 async def change(messages: Messages, key: Key, edit: Callable[[Message], None]) -> Message:
     try:
         message = await messages.change(key, edit, create=False)
-    except starling.InvalidRow:  # A like that has raced a delete has left a row without text.
+    except starling.InvalidRow:
         message = None
     if message is None:
         raise HTTPException(404, "There is no such message.")

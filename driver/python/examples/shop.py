@@ -102,12 +102,11 @@ def remove(who: str) -> Response:
 
 @app.post("/<who>/address")
 def save_address(who: str) -> Response:
-    def edit(cart: Cart) -> None:
-        if request.form["address"] != request.form["original"]:
-            cart.address = field("address") or None
-
-    # Clearing the address of an empty row would be no edit, so that needs a strict read.
-    carts.change(who, edit, context=request.form["context"], sloppy=bool(field("address")))
+    if request.form["address"] != request.form["original"]:
+        address = field("address") or None
+        # Clearing the address of an empty row would remove nothing, so that needs a strict read.
+        saving = carts.using(sloppy=address is not None)
+        saving.update(who, address=address, context=request.form["context"])
     return back(who)
 
 

@@ -8,12 +8,13 @@ Invariant: a page carries a new position only when all rows before that position
 import time
 from collections.abc import Generator, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import cached_property
 from itertools import islice
 from typing import Any, Generic
 
-from ._errors import NotApplied, PositionLost
+from ._errors import InvalidRow, NotApplied, PositionLost
 from ._reader import Reader
 from ._requests import PAGE_ROWS, QUORUM_LEVELS, Request, is_invalid, log
 from ._schema import quoted
@@ -49,18 +50,25 @@ class Page(Generic[R]):
 
 
 def typed_page(page: Page[Any]) -> Page[Any]:
-    """Converts a page for a typed table. A row of which no version fits counts as deleted."""
+    """Converts a page for a typed table, or raises `InvalidRow`.
+
+    A skipped row counts as deleted, so that a copy does not keep its older state.
+    """
     reader = page._reader
     rows: list[list[Row]] = page.versions
     stored = vars(page)["_stored"] = []
     page.versions = []
     for versions in rows:
-        if items := [*reader.readable([it] for it in versions)]:
+        items = []
+        for version in versions:
+            with suppress(InvalidRow):
+                items.append(reader.model.decode(version))
+        # If no version fits, the merge of all still can.
+        if items := items or [*reader.readable([versions])]:
             page.versions.append(items)
+            stored.append(versions)
         else:
             page.deleted.append(tuple(versions[0][column] for column in reader.schema.key))
-        if items or len(versions) > 1:
-            stored.append(versions)
     page.cleared = [*map(reader.model.decode_key, page.cleared)]
     page.deleted = [*map(reader.model.decode_key, page.deleted)]
     return page

@@ -64,16 +64,16 @@ class Edit:
                 schema.name,
             )
 
-    def assignments(self, whole: set[str], renews: bool = False) -> Assignments:
-        """Writes the edit, and all of the columns in `whole`. `renews` writes every element."""
+    def assignments(self, whole: set[str]) -> Assignments:
+        """Writes the edit, and all of the columns in `whole`."""
         out = Assignments()
         for column in self.schema.writable:
             if column in whole:
                 self._assign(out, column)
-            elif column in self.columns or renews:
+            elif column in self.columns:
                 cql_type = self.schema.types[column]
                 if cql_type.startswith(("set<", "map<")):
-                    self._edit_elements(out, column, renews)
+                    self._edit_elements(out, column)
                 elif cql_type.startswith("list<"):
                     self._append(out, column)
                 elif self.schema.has_fields(column) and self.row[column] is not None:
@@ -82,10 +82,29 @@ class Edit:
                     self._assign(out, column)
         return out
 
+    def only_adds(self) -> bool:
+        """Whether the edit adds to sets or lists and does nothing else, so it suits any row."""
+        return bool(self.columns) and all(map(self._is_addition, self.columns))
+
     def deletes_counts(self) -> bool:
         """Returns whether a `CausalSet` has lost a key, as it does in a merge table."""
         sets = [c for c in self.columns if isinstance(self.old[c], CausalSet)]
         return any(self._keys(c, self.old) - self._keys(c, self.row) for c in sets)
+
+    def _is_addition(self, column: str) -> bool:
+        kind = self.schema.kinds[column]
+        cql_type = self.schema.types[column]
+        before = self.old[column]
+        after = self.row[column]
+        if cql_type.startswith("list<"):
+            return same(kind, before, after[: len(before)])
+        if not (isinstance(before, CausalSet) or cql_type.startswith("set<")):
+            return False
+        old, new = (
+            {serialized(kind.subtypes[0], element, is_key=True) for element in elements}
+            for elements in (before, after)
+        )
+        return old <= new
 
     def _keys(self, column: str, row: Row) -> set[Hashable]:
         of_key = self.schema.kinds[column].subtypes[0]
@@ -134,7 +153,7 @@ class Edit:
         is_collection = self.schema.empty(column) is not None
         out.removes |= value is None or is_collection or self.schema.has_fields(column)
 
-    def _edit_elements(self, out: Assignments, column: str, renews: bool) -> None:
+    def _edit_elements(self, out: Assignments, column: str) -> None:
         of_key, *of_item = self.schema.kinds[column].subtypes
         before = stored(self.old[column]) or {}
         after = stored(self.row[column])
@@ -144,7 +163,7 @@ class Edit:
         )
 
         def is_written(form: Any) -> bool:
-            if renews or form not in old or form in again:
+            if form not in old or form in again:
                 return True
             return bool(of_item) and not same(of_item[0], before[old[form]], after[new[form]])
 

@@ -35,7 +35,8 @@ class OutcomeUnknown(Error):
 
 
 class Conflict(Error):
-    """The `versions` of a row differ in `columns` that have no rule. Nothing was written."""
+    """The `versions` of a row differ in `columns` that have no rule, or from a `put` without a
+    context. Nothing was written."""
 
     def __init__(
         self, message: str, columns: Sequence[str] = (), versions: Sequence[Row | Any] = ()

@@ -1,5 +1,6 @@
 """Reads the rows of a table with all their siblings, and merges these by the table's rules."""
 
+import math
 import re
 import time
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
@@ -26,6 +27,9 @@ from ._values import CausalSet, Row, Rule, newest, union
 
 SCHEMA_AGE_MAX_S = 10
 
+_STAND_INS = re.compile(r"\d+ replicas?, \d+ stand-in")
+# How to select the extras that are not a plain call of a function.
+_SELECTORS = {"expiry": "to_unix_timestamp(expiry())", "now": "to_unix_timestamp(now())"}
 _COLUMN_TYPES: dict[Rule, str] = {CausalSet: "map<T, int>", union: "set<T>"}
 
 
@@ -36,12 +40,23 @@ class StoredRow(NamedTuple):
     versions: list[Row]
     context: bytes | None = None
     is_partial: bool = False
-    write_times: Mapping[str, int] = {}
-    """The latest timestamp of each column that has a value, in a last-write-wins table."""
+    write_times: Mapping[str, list[int | None]] = {}
+    """The timestamps of each column's cells, in a last-write-wins table."""
+    expiries_ms: Sequence[float] = ()
+    """When each sibling expires, which is `math.inf` for a permanent one."""
+    now_ms: int = 0
+    """The coordinator's time. The client's own clock may be wrong."""
+    cells: Sequence[Any] = ()
+    """The values of the newest version, before any rule has seen them."""
     coordinator: Any = None
     """The node that has responded, and so is the least likely to stall the next request."""
     is_sloppy: bool = False
-    """Whether the read could not meet the client's level."""
+    """Whether it may be incomplete, because it needed a lower level or stand-ins."""
+
+    @property
+    def latest_write_time(self) -> int:
+        times = (it for cells in self.write_times.values() for it in cells if it is not None)
+        return max(times, default=0)
 
 
 @dataclass
@@ -58,6 +73,7 @@ class Reader:
     ) -> None:
         self.client = client
         self.rules = rules
+        self.skips_invalid = False
         self._name = parse_name(name, client.connection.keyspace)
         self._loaded = _LoadedSchema(Schema.load(client, self._name, is_static), time.monotonic())
         for column, rule in rules.items():
@@ -84,14 +100,14 @@ class Reader:
     def read(self, key: dict[str, Any], retry_for: float = 0, **options: Any) -> StoredRow:
         return next(self.select(key, retry_for, **options))
 
-    def read_sloppily(self, key: dict[str, Any], since: bytes | None) -> StoredRow:
+    def read_sloppily(self, key: dict[str, Any], **options: Any) -> StoredRow:
         """Reads at the client's level, or else any replica, or else nothing and no context."""
         if danger := self.sloppy_danger():
             raise ValueError(f"sloppy could undo writes to {self.schema.name}: {danger}")
         for level in dict.fromkeys([self.client.consistency, "ONE"]):
             try:
-                seen = self.at(level).read(key, since=since, waits_for_nodes=False)
-                return seen._replace(is_sloppy=level != self.client.consistency)
+                seen = self.at(level).read(key, waits_for_nodes=False, **options)
+                return seen if level == self.client.consistency else seen._replace(is_sloppy=True)
             except NotApplied as error:
                 if not (is_unavailable(error) or is_level_impossible(error.__cause__)):
                     raise
@@ -116,14 +132,22 @@ class Reader:
         clauses: str = "",
         values: Sequence[Any] = (),
         page_rows: int = PAGE_ROWS,
+        for_write: bool = False,
     ) -> Iterator[StoredRow]:
         """Reads the matching rows. If there is none, it yields one without versions.
 
         `clauses` continue the statement after its equalities, and `values` are theirs.
+        `for_write` adds the write times, the expiries and the coordinator's time.
         """
         schema = self.schema
         extras = self._extras(schema, is_by_key=equal.keys() == set(schema.key))
-        calls = (f"{function}({column and quote(column)})" for function, column in extras)
+        if for_write:
+            extras += [("writetime", c) for c in schema.writable if schema.mode == "lww"]
+            extras += [("now", ""), ("expiry", "")]
+        calls = (
+            _SELECTORS.get(function) or f"{function}({column and quote(column)})"
+            for function, column in extras
+        )
         selectors = "DISTINCT " * schema.is_static + ", ".join([quoted(schema.types), *calls])
         cql = f"SELECT {selectors} FROM {schema.name} {where(equal)}{clauses}"
         bound = [*equal.values(), *values]
@@ -141,7 +165,7 @@ class Reader:
             self.reload(request.coordinator)
         if self.schema != schema:
             yield from self.select(
-                equal, retry_for, since, waits_for_nodes, clauses, values, page_rows
+                equal, retry_for, since, waits_for_nodes, clauses, values, page_rows, for_write
             )
             return
         schema.kinds.update(zip(schema.types, request.kinds, strict=False))
@@ -149,13 +173,14 @@ class Reader:
         def row_id(row: tuple[Any, ...]) -> object:
             return schema.row_id(dict(zip(schema.key, row, strict=False)))
 
+        is_sloppy = any(map(_STAND_INS.match, request.warnings))
         for _, group in groupby(chain(first, rows), row_id):
             siblings = list(group)
             results = dict(zip(extras, siblings[0][len(schema.types) :], strict=True))
             found = self._stored_row(schema, siblings, results)
-            yield found._replace(coordinator=request.coordinator)
+            yield found._replace(coordinator=request.coordinator, is_sloppy=is_sloppy)
         if not first:
-            yield StoredRow(schema, [], coordinator=request.coordinator)
+            yield StoredRow(schema, [], coordinator=request.coordinator, is_sloppy=is_sloppy)
 
     def find(self, equal: dict[str, Any]) -> Iterator[list[Row]]:
         """Yields the versions of the rows that have these values after their merge."""
@@ -167,7 +192,7 @@ class Reader:
             filtered = [c for c in equal if c in found.schema.types and c not in found.schema.key]
             if versions and filtered:
                 matched = Row(**{column: found.versions[0][column] for column in filtered})
-                with suppress(InvalidRow):  # `readable` logs it.
+                with suppress(InvalidRow):  # `readable` raises it.
                     versions = [self.resolve(versions)]
                 if found.schema.differing(matched, versions[:1]):
                     continue
@@ -193,14 +218,26 @@ class Reader:
         return self.model.decode(self.resolve(versions))
 
     def readable(self, rows: Iterable[list[Row]]) -> Iterator[Any]:
-        """Merges the versions of each row. Skips and logs the rows that do not fit the model."""
+        """Merges the versions of each row. With `skips_invalid`, it logs those that do not fit."""
         for versions in rows:
             try:
                 item = self.merged(versions)
             except InvalidRow as error:
+                if not self.skips_invalid:
+                    error.args = (f"{error}; using(skip_invalid=True) leaves out such rows",)
+                    raise
                 log.warning("skipping a row: %s", error)
             else:
                 yield item
+
+    def conflict(self, versions: list[Row], columns: list[str], problem: str) -> Conflict:
+        """Returns the error for a row, with those of its versions that fit the model."""
+        items = []
+        for version in versions:
+            with suppress(InvalidRow):
+                items.append(self.model.decode(version))
+        key = ", ".join(repr(versions[0][column]) for column in self.schema.key)
+        return Conflict(f"the row {key} in {self.schema.name} {problem}", columns, items)
 
     def resolve(self, versions: list[Row], replaced: Collection[str] = ()) -> Row:
         """Merges versions. The `replaced` columns need no rule, but a `CausalSet` its counts."""
@@ -210,12 +247,11 @@ class Reader:
         columns = self.schema.differing(row, versions[1:])
         columns = [c for c in columns if c not in replaced or self.rules.get(c) is CausalSet]
         if unruled := [column for column in columns if column not in self.rules]:
-            key = ", ".join(repr(row[column]) for column in self.schema.key)
-            message = (
-                f"the {len(versions)} versions of the row {key} in {self.schema.name} differ in "
-                f"{quoted(unruled)}: give db.table() a rule for each of these columns"
+            problem = (
+                f"has {len(versions)} versions that differ in {quoted(unruled)}: "
+                "give db.table() a rule for each of these columns"
             )
-            raise Conflict(message, unruled, [*self.readable([it] for it in versions)])
+            raise self.conflict(versions, unruled, problem)
         for column in columns:
             values = [version[column] for version in versions]
             if self.schema.mode == "merge":
@@ -236,8 +272,6 @@ class Reader:
 
     def _extras(self, schema: Schema, is_by_key: bool) -> list[tuple[str, str]]:
         """Returns the functions to select beside the columns, each with its argument."""
-        if schema.mode == "lww" and is_by_key:
-            return [("max_writetime", column) for column in schema.writable]
         if not schema.has_contexts:
             return []
         extras = [("context", "")] * is_by_key + [("sibling_count", "")]
@@ -250,9 +284,9 @@ class Reader:
     def _stored_row(
         self, schema: Schema, siblings: list[tuple[Any, ...]], extras: dict[tuple[str, str], Any]
     ) -> StoredRow:
-        hidden, write_times = (
+        hidden, times = (
             {column: it for (function, column), it in extras.items() if it and function == wanted}
-            for wanted in ("conflicts", "max_writetime")
+            for wanted in ("conflicts", "writetime")
         )
         context = extras.get(("context", ""))
         count = extras.get(("sibling_count", ""), 1)
@@ -271,7 +305,15 @@ class Reader:
                 if value is not None:
                     version[column] = _overlaid(schema, column, shown[column], value)
             versions.append(version)
-        return StoredRow(schema, versions, context, len(versions) < count, write_times)
+        found = StoredRow(schema, versions, context, len(versions) < count)
+        if ("now", "") not in extras:
+            return found
+        return found._replace(
+            write_times={c: it if isinstance(it, list) else [it] for c, it in times.items()},
+            expiries_ms=[sibling[-1] or math.inf for sibling in siblings],
+            now_ms=extras["now", ""],
+            cells=siblings[0],
+        )
 
     def _check(self, column: str, rule: Rule) -> None:
         schema = self.schema

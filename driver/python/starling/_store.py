@@ -1,14 +1,29 @@
-"""Chooses the statements that write an edit."""
+"""Chooses the statements that write an edit, and when their values expire.
 
+Invariant: an expiring row disappears as a whole.
+
+| the row | without `ttl` | with `ttl` |
+| --- | --- | --- |
+| is new, or a `put` writes it | the table's default | `ttl` |
+| is permanent | never | `ttl`, for the edit only |
+| expires | the row's expiry | the later of the two, for the whole row |
+"""
+
+import math
 from dataclasses import dataclass
 from typing import Any
 
 from ._edit import Assignments, Edit
+from ._errors import Unavailable
 from ._history import RowHistory
 from ._reader import Reader, StoredRow
+from ._renewal import renew_conditionally, renewing_cells
 from ._schema import quoted
 from ._values import CausalSet, stored, union
-from ._write import Write
+from ._write import Lifetime, Write
+
+# A row that outlives `ttl` by less has probably had the same one, from a node whose clock differs.
+LATER_EXPIRY_WARN_MS = 60_000
 
 
 @dataclass
@@ -19,15 +34,26 @@ class Options:
     assigned: set[str]
     """The columns that are written even if they are unchanged."""
     ttl: int | None
-    edits_only: bool
-    is_sloppy: bool
     is_typed: bool
 
     def needs_schema(self, seen: StoredRow) -> bool:
         """Whether the write could erase or miss a column that was added since the schema's load."""
-        if self.is_typed:
-            return self.inserts and seen.schema.mode == "siblings" and bool(seen.versions)
-        return self.ttl is not None
+        if self.inserts:
+            return self.is_typed and seen.schema.mode == "siblings" and bool(seen.versions)
+        return self.renewal_ms(seen) is not None
+
+    def renewal_ms(self, seen: StoredRow) -> float | None:
+        """Returns the expiry with which the whole row must be written again, if there is one."""
+        if self.inserts or not seen.versions:
+            return None
+        expiry_ms = max(seen.expiries_ms)
+        if self.ttl is not None:
+            expiry_ms = max(expiry_ms, self.deadline_ms(seen))
+        # Even without `ttl`, siblings that expire at different times need one common expiry.
+        return expiry_ms if expiry_ms > min(seen.expiries_ms) else None
+
+    def deadline_ms(self, seen: StoredRow) -> float:
+        return seen.now_ms + 1000 * self.ttl if self.ttl else math.inf
 
 
 def store(
@@ -39,44 +65,99 @@ def store(
     options: Options,
 ) -> None:
     schema = seen.schema
-    ttl = options.ttl
-    assigned = options.assigned
-    if options.is_typed and not (options.inserts or assigned or edit.columns):
+    _refuse_if_incomplete(seen, edit, options)
+    changes = edit.assignments(options.assigned | _disputed(reader, edit, seen))
+    is_edited = bool(options.inserts or options.assigned or edit.columns)
+    is_permanent = math.inf in seen.expiries_ms
+    renewal_ms = options.renewal_ms(seen)
+    # A permanent sibling makes the merged row permanent, so that `ttl` is only for the edit.
+    if renewal_ms is not None and not (is_permanent and options.ttl and is_edited):
+        return _renew(reader, key, seen, history, edit, changes, renewal_ms)
+    if options.is_typed and not is_edited:
         return
-    write = Write(reader, key, seen, history, ttl)
-    columns = set(schema.writable)
-    is_version = schema.mode == "siblings" and not options.edits_only
-    renews = ttl is not None and not (assigned or options.is_typed)
-    if renews and options.is_sloppy and schema.mode == "merge":
-        raise ValueError("with sloppy, ttl could write old values: use default_time_to_live")
-    # In a last-write-wins table, assigning a collection would drop concurrent additions.
-    merged = set(filter(schema.has_elements, columns))
-    if renews and schema.mode == "lww" and merged:
-        changes = edit.assignments(columns - merged, renews=True)
-        if changes.terms:
-            return write.update(edit, changes, renews_marker=not schema.is_static)
-    if renews or (is_version and not seen.versions):
-        return write.insert(edit, schema.writable)
-    changes = edit.assignments(columns if is_version else assigned | _disputed(reader, edit, seen))
-    if schema.mode == "siblings" and (options.inserts or ttl):
+    lifetime = None if options.ttl is None else Lifetime.of_ttl(options.ttl)
+    has_own_ttl = options.inserts or not seen.versions or (is_permanent and bool(options.ttl))
+    if not has_own_ttl:
+        lifetime = Lifetime.until(max(seen.expiries_ms))
+        _warn_of_later_expiry(reader, seen, options, is_edited)
+    write = Write(reader, key, seen, history, lifetime)
+    if schema.mode == "siblings" and seen.versions and has_own_ttl:
         # Merged siblings and unedited elements are not this call's values. They must not expire
         # earlier than they would have.
         kept = _take_unedited(reader, edit, changes, options)
         if kept.terms:
-            longest = reader.longest_ttl(key, (column for column, *_ in kept.terms), ttl or 1)
-            keeping = Write(reader, key, seen, history, longest)
+            columns = [column for column, *_ in kept.terms]
+            longest = reader.longest_ttl(key, columns, options.ttl or 1)
+            keeping = Write(reader, key, seen, history, Lifetime.of_ttl(longest))
             if not (changes.terms or options.inserts):
                 return keeping.update(edit, kept)
+            # An UPDATE must set all columns in which the siblings differ.
+            for column in _disputed(reader, edit, seen).difference(columns):
+                kept.add(column, " = ?", stored(edit.old[column]))
             write.begin_with(keeping, kept)
     if options.inserts:
-        own = [column for column in schema.writable if column in assigned]
+        own = [column for column in schema.writable if column in options.assigned]
         return write.insert(edit, own, schema.writable if schema.mode == "siblings" else ())
-    if changes.terms:
+    # An untyped `change` creates its row, which then exists without values. In the other modes, an
+    # INSERT of the edit would drop concurrent additions.
+    creates = not (seen.versions or seen.is_sloppy or schema.is_static)
+    creates &= not (options.is_typed or options.assigned)
+    if creates and (schema.mode == "siblings" or not changes.terms):
+        write.insert(edit, [column for column in schema.writable if column in edit.columns])
+    elif changes.terms:
         # An emptied CausalSet keeps its row in all modes. Without counts, that needs a marker.
-        keeps_row = edit.deletes_counts() and ttl is None and not schema.is_static
-        write.update(edit, changes, renews_marker=keeps_row)
-    elif not (seen.versions or schema.is_static or (options.is_sloppy and not seen.context)):
-        write.insert(edit, [])
+        keeps_row = edit.deletes_counts() and not (schema.is_static or has_own_ttl)
+        write.update(edit, changes, writes_marker=keeps_row)
+
+
+def incomplete(seen: StoredRow, consequence: str) -> Unavailable:
+    """Returns the error for a call that cannot go on after a read that may be incomplete."""
+    cause = f"too few replicas of {seen.schema.name} have responded, so the row may be old or empty"
+    return Unavailable(f"{cause}: {consequence}")
+
+
+def _refuse_if_incomplete(seen: StoredRow, edit: Edit, options: Options) -> None:
+    if not seen.is_sloppy or options.inserts:
+        return
+    if options.ttl is not None:
+        raise incomplete(seen, "ttl could not renew it as a whole")
+    if not (options.assigned or edit.only_adds()):
+        raise incomplete(seen, "change() can only add to sets and lists, but update() assigns")
+
+
+def _renew(
+    reader: Reader,
+    key: dict[str, Any],
+    seen: StoredRow,
+    history: RowHistory | None,
+    edit: Edit,
+    changes: Assignments,
+    expiry_ms: float,
+) -> None:
+    """Writes an edit, and gives the whole row this expiry."""
+    schema = seen.schema
+    lifetime = Lifetime.until(expiry_ms)
+    write = Write(reader, key, seen, history, lifetime)
+    if schema.mode == "siblings":
+        write.insert(edit, schema.writable)
+    elif schema.mode == "lww":
+        cells = renewing_cells(key, seen, changes, lifetime)
+        write.update(edit, changes, writes_marker=not cells, beside=cells)
+    else:
+        # The edit goes first, with its context, so that it replaces only what it has read.
+        if changes.terms:
+            editing = Write(reader, key, seen, history, Lifetime.until(max(seen.expiries_ms)))
+            editing.update(edit, changes, edit.deletes_counts() and not schema.is_static)
+        renew_conditionally(reader, key, seen, history, expiry_ms, bool(changes.terms))
+
+
+def _warn_of_later_expiry(
+    reader: Reader, seen: StoredRow, options: Options, is_edited: bool
+) -> None:
+    extra_ms = max(seen.expiries_ms) - options.deadline_ms(seen) if options.ttl else 0
+    if is_edited and extra_ms > LATER_EXPIRY_WARN_MS:
+        problem = f"a row of {seen.schema.name} outlives ttl, and its edit expires with it"
+        reader.client.warn([f"{problem}: only put() shortens a row"])
 
 
 def _disputed(reader: Reader, edit: Edit, seen: StoredRow) -> set[str]:

@@ -7,7 +7,9 @@ replaces only what was merged.
 from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import contextmanager
 from copy import copy
+from functools import partial
 from itertools import islice
+from numbers import Integral
 from typing import Any, Generic, Literal, TypeVar, overload
 
 from ._bulk import Prepared, write_all
@@ -19,9 +21,9 @@ from ._model import ClassModel, Editor
 from ._ranges import Range, parse_bound
 from ._reader import Reader, StoredRow
 from ._requests import Attempts, Request, is_invalid, is_unavailable, log
-from ._schema import quote, where
-from ._store import Options, store
-from ._values import CausalSet, R, Reading, Row, Rule, T, newest
+from ._schema import quote, quoted, where
+from ._store import Options, incomplete, store
+from ._values import CausalSet, R, Reading, Row, Rule, T
 from ._write import Write
 
 _Self = TypeVar("_Self", bound="BaseTable[Any]")
@@ -34,7 +36,6 @@ class BaseTable(Generic[R]):
         self._reader = reader
         self._client = reader.client
         self._is_typed = isinstance(reader.model, ClassModel)
-        self._edits_only = self._is_typed
         self._is_sloppy = False
         self._ttl: int | None = None
         self._history: History | None = None
@@ -43,23 +44,24 @@ class BaseTable(Generic[R]):
         self: _Self,
         *,
         consistency: str | None = None,
-        edits_only: bool | None = None,
         sloppy: bool | None = None,
         ttl: int | None = None,
         causal: bool | None = None,
+        skip_invalid: bool | None = None,
     ) -> _Self:
         """Returns a handle with other options. It sends no request.
 
-        With `edits_only`, `change` writes only its edit to a siblings table too. `sloppy` and `ttl`
-        are as in `change`. With `causal`, a read by key includes the handle's earlier reads and
-        writes of that row, at any level.
+        `sloppy` and `ttl` are as in `change`. With `causal`, a read by key includes the handle's
+        earlier reads and writes of that row, at any level. With `skip_invalid`, `find`, `range` and
+        `follow` log a row that does not fit the class, instead of raising `InvalidRow`.
         """
-        if self._is_typed and edits_only is False:
-            raise ValueError("a typed table always writes only edits: put() writes all fields")
+        if ttl is not None and not (isinstance(ttl, Integral) and ttl >= 0):
+            raise ValueError(f"invalid ttl {ttl!r}: expected whole seconds, or 0 for no expiry")
         table = copy(self)
         table._reader = self._reader.at(consistency)
         table._client = table._reader.client
-        table._edits_only = self._edits_only if edits_only is None else edits_only
+        if skip_invalid is not None:
+            table._reader.skips_invalid = skip_invalid
         table._is_sloppy = self._is_sloppy if sloppy is None else sloppy
         table._ttl = self._ttl if ttl is None else ttl
         if causal:
@@ -75,7 +77,8 @@ class BaseTable(Generic[R]):
     def static(self, cls: Any = None, /, **rules: Rule) -> Any:
         """Opens the static columns, as a table whose key is the partition key."""
         reader = Reader(self._client, self._reader.schema.name, cls, rules, is_static=True)
-        table = open_table(reader).using(edits_only=True, sloppy=self._is_sloppy, ttl=self._ttl)
+        reader.skips_invalid = self._reader.skips_invalid
+        table = open_table(reader).using(sloppy=self._is_sloppy, ttl=self._ttl)
         table._history = self._history
         return table
 
@@ -168,12 +171,13 @@ class BaseTable(Generic[R]):
     ) -> R | None:
         """Calls `edit` once on the merged or new row, writes the edit, and returns the row.
 
-        What is written expires after `ttl` seconds. With `sloppy`, an outage gives `edit` an old or
-        empty row, so the edit must not depend on the row. With the `context` of an earlier `read`,
-        the write replaces only what that read has returned. Without `create`, a missing row gives
-        `None`. That is no lock: a row that is deleted after the read still gets the edit.
+        The edit expires with its row. `ttl` renews an expiring row as a whole, and never shortens
+        it; in a permanent row, only the edit expires. With `sloppy`, an outage gives `edit` an old
+        or empty row, and any edit but additions to sets and lists then raises `Unavailable`.
 
-        An untyped table gets all columns with `ttl`, or if it has siblings and not `edits_only`.
+        With the `context` of an earlier `read`, the write replaces only what that read has
+        returned. Without `create`, a missing row gives `None`. That is no lock: a row that is
+        deleted after the read still gets the edit.
         """
         table = self.using(ttl=ttl, sloppy=sloppy)
         if table._is_sloppy and not create:
@@ -183,21 +187,25 @@ class BaseTable(Generic[R]):
         return row
 
     def update(self, key: Any, /, **columns: Any) -> R:
-        """Assigns these columns, keeps the others, and returns the row."""
+        """Assigns these columns, keeps the others, and returns the row.
+
+        `context=` is as in `change`, unless the table has a column of that name.
+        """
+        context = self._take_context(columns)
         if not columns:
             raise ValueError("update() needs a column and a value, such as name='Ada'")
-        return self._assign("update", self._bind(key), self._reader.model.encode(columns))
+        return self._assign("update", self._bind(key), self._reader.model.encode(columns), context)
 
     def delete(self, key: Any, *, context: str | None = None) -> None:
         """Deletes what a strict read finds, or what `context` covers. Concurrent writes stay."""
         schema = self._reader.schema
         self._refuse_view()
         if schema.is_static:
-            raise ValueError("delete() would remove the whole partition: put(key) clears statics")
+            raise ValueError("delete() would remove the whole partition: update() them to None")
         bound = self._bind(key)
         with self._turn(bound) as history:
             if context is None:
-                seen = self._read(bound, history, sloppy=False, may_be_sloppy=False)
+                seen = self._read(bound, history, sloppy=False, may_be_sloppy=False, for_write=True)
                 Write(self._reader, bound, seen, history).delete()
             elif covered := self._parse(context):
                 Write(self._reader, bound, StoredRow(schema, [], covered), history).delete()
@@ -239,11 +247,16 @@ class BaseTable(Generic[R]):
         pages: Iterator[Page[Any]] = follow(self._reader, position, snapshot)
         return (typed_page(page) for page in pages) if self._is_typed else pages
 
-    def _assign(self, method: str, key: dict[str, Any], columns: dict[str, Any]) -> R:
+    def _take_context(self, columns: dict[str, Any]) -> Any:
+        return None if "context" in self._reader.schema.types else columns.pop("context", None)
+
+    def _assign(
+        self, method: str, key: dict[str, Any], columns: dict[str, Any], context: str | None = None
+    ) -> R:
         def assign(row: Row) -> None:
             vars(row).update(columns)
 
-        row: R = self.using(edits_only=True)._change(method, key, assign, columns)
+        row: R = self._change(method, key, assign, columns, context)
         return row
 
     def _change(
@@ -257,21 +270,21 @@ class BaseTable(Generic[R]):
     ) -> Any:
         """Reads, edits and writes a row. The `assigned` columns are written even if unchanged."""
         reader = self._reader
-        self._check_change()
+        self._refuse_view()
         covered = self._parse(context)
-        options = Options(
-            inserts=method.startswith("put"),
-            assigned=set(assigned),
-            ttl=self._ttl,
-            edits_only=self._edits_only,
-            is_sloppy=self._is_sloppy,
-            is_typed=self._is_typed,
-        )
+        options = Options(method.startswith("put"), set(assigned), self._ttl, self._is_typed)
+        if self._ttl is not None and reader.schema.mode == "lww":
+            if CausalSet in reader.rules.values():
+                raise ValueError("ttl with a CausalSet needs a siblings table or a merge table")
         with self._turn(key) as history:
-            seen = self._read(key, history, since=covered, may_be_sloppy=create)
+            read = partial(self._read, key, history, None, covered, create, for_write=True)
+            seen = read()
             while options.needs_schema(seen) and reader.reload(seen.coordinator) != seen.schema:
-                seen = self._read(key, history, since=covered, may_be_sloppy=create)
+                seen = read()
+            is_unknown = seen.is_sloppy and not seen.versions
             if not (create or seen.versions):
+                if is_unknown:
+                    raise incomplete(seen, "it may exist")
                 return None
             # A sloppy read that has failed has no context. Its empty row must replace nothing.
             if context is not None and seen.context:
@@ -281,11 +294,27 @@ class BaseTable(Generic[R]):
                 edit = Edit(seen.schema, old, function, method)
                 result = reader.model.decode_written(edit.row, edit.columns)
             except InvalidRow as error:
+                if is_unknown and not options.inserts:
+                    raise incomplete(seen, str(error)) from error
                 if not (seen.versions or options.inserts):
                     error.args = (f"{method}() found no row, which put() creates; {error}",)
                 raise
+            if options.inserts and context is None and seen.schema.mode == "siblings":
+                self._refuse_other_values(seen, edit, method, assigned)
             store(reader, key, seen, history, edit, options)
             return result
+
+    def _refuse_other_values(
+        self, seen: StoredRow, edit: Edit, method: str, assigned: Collection[str]
+    ) -> None:
+        """The context of `put`'s own read would replace writes that the caller has never seen."""
+        differing = seen.schema.differing(edit.row, seen.versions)
+        if columns := [column for column in differing if column in assigned]:
+            problem = (
+                f"exists with other values in {quoted(columns)}, which {method}() would lose: "
+                "edit it with change(), or pass the context of read() to put()"
+            )
+            raise self._reader.conflict(seen.versions, columns, problem)
 
     def _bind(self, key: Any) -> dict[str, Any]:
         return self._reader.model.encode(self._reader.schema.bind_key(key))
@@ -312,19 +341,21 @@ class BaseTable(Generic[R]):
         sloppy: bool | None = None,
         since: bytes | None = None,
         may_be_sloppy: bool = True,
+        for_write: bool = False,
     ) -> StoredRow:
+        read = partial(self._reader.read, key, for_write=for_write)
         if self._is_sloppy if sloppy is None else sloppy:
             self._refuse_causal("sloppy")
-            return self._reader.read_sloppily(key, since)
+            return self._reader.read_sloppily(key, since=since, for_write=for_write)
         if history:
             try:
-                seen = self._reader.read(key, since=history.context)
+                seen = read(since=history.context)
             except InvalidContext:  # It is days old, or the table was truncated.
-                seen = self._reader.read(key)
+                seen = read()
             history.context = seen.context
             return seen
         try:
-            return self._reader.read(key, since=since)
+            return read(since=since)
         except NotApplied as error:
             if may_be_sloppy and is_unavailable(error) and not self._reader.sloppy_danger():
                 error.args = (f"{error}; using(sloppy=True) accepts an old or empty row",)
@@ -339,22 +370,6 @@ class BaseTable(Generic[R]):
             return bytes.fromhex(context) or None
         except ValueError:
             raise InvalidContext("invalid context: expected the text from read()") from None
-
-    def _check_change(self) -> None:
-        self._refuse_view()
-        schema = self._reader.schema
-        rules = self._reader.rules.values()
-        if self._ttl is not None and schema.mode == "lww" and CausalSet in rules:
-            raise ValueError("ttl with a CausalSet needs a siblings table or a merge table")
-        is_lossy = schema.mode == "siblings" and (newest in rules or CausalSet in rules)
-        is_lossy &= not (self._edits_only or self._is_sloppy)  # A sloppy read will be refused.
-        if is_lossy and schema.name not in self._client.warned_tables:
-            self._client.warned_tables.add(schema.name)
-            log.warning(
-                "change() writes whole rows to %s, so newest and CausalSet can undo concurrent "
-                "edits: call using(edits_only=True), or use a merge table",
-                schema.name,
-            )
 
     def _require_contexts(self) -> None:
         schema = self._reader.schema
@@ -373,22 +388,26 @@ class BaseTable(Generic[R]):
 class Table(BaseTable[Row]):
     """A table whose rows are `Row`s; see `Database.table`."""
 
-    def get(self, key: Any) -> Row | None:
-        versions = self.versions(key)  # Programs patch this method.
-        return self._reader.resolve(versions) if versions else None
-
     def put(self, key: Any, /, **columns: Any) -> Row:
-        """Replaces the row with one that has only these columns, and returns it."""
+        """Replaces the row with one that has only these columns, and returns it.
+
+        `context=` is as in `TypedTable.put`, unless the table has a column of that name.
+        """
+        context = self._take_context(columns)
         columns = dict.fromkeys(self._reader.schema.writable) | columns
-        return self._assign("put", self._bind(key), columns)
+        return self._assign("put", self._bind(key), columns, context)
 
 
 class TypedTable(BaseTable[T]):
     """A table whose rows are objects of a class; see `Database.table`."""
 
-    def put(self, item: T, /) -> T:
-        """Writes all fields of an object, keeps the other columns, and returns it as stored."""
-        return self._assign("put", *self._split(item))
+    def put(self, item: T, /, *, context: str | None = None) -> T:
+        """Writes all fields of an object, keeps the other columns, and returns it as stored.
+
+        With the `context` of an earlier `read`, it replaces only what that read has returned.
+        Without one, a row of a siblings table that has other values raises `Conflict`.
+        """
+        return self._assign("put", *self._split(item), context)
 
     def put_many(self, items: Iterable[T], /) -> int:
         """Calls `put` for a few objects at a time, and returns their number.

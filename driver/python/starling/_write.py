@@ -5,8 +5,8 @@ repeated, and never the edit.
 """
 
 import math
-from collections.abc import Iterable
-from typing import Any
+from collections.abc import Iterable, Sequence
+from typing import Any, NamedTuple
 
 from cassandra.query import UNSET_VALUE
 
@@ -24,8 +24,26 @@ REPEATS_MAX = 3
 NULL_CONTEXT_AFTER = 2
 
 
+class Lifetime(NamedTuple):
+    """When written values expire, as an attribute of `USING` and its value."""
+
+    attribute: str
+    value: int
+
+    @classmethod
+    def of_ttl(cls, seconds: int) -> "Lifetime":
+        return cls("TTL ?", seconds)
+
+    @classmethod
+    def until(cls, expiry_ms: float) -> "Lifetime":
+        return cls.of_ttl(0) if expiry_ms == math.inf else cls("EXPIRY ?", int(expiry_ms))
+
+
 class Write:
-    """One write of a row. `history` receives the row's new context."""
+    """One write of a row. `history` receives the row's new context.
+
+    Without a `lifetime`, its values get the table's default.
+    """
 
     def __init__(
         self,
@@ -33,51 +51,57 @@ class Write:
         key: dict[str, Any],
         seen: StoredRow,
         history: RowHistory | None,
-        ttl: int | None = None,
+        lifetime: Lifetime | None = None,
     ) -> None:
         self._client = reader.client.through(seen.coordinator)
         self._schema = seen.schema
         self._key = key
         self._seen = seen
         self._history = history
-        self._first: Request | None = None
+        self._first: list[Request] = []
         self._is_lww = seen.schema.mode == "lww"
         self._using = "USING TIMESTAMP ?" if self._is_lww else "USING CONTEXT ?"
         self._options: list[Any] = [self._timestamp() if self._is_lww else seen.context]
-        if ttl is not None:
-            self._using += " AND TTL ?"
-            self._options.append(ttl)
+        if lifetime:
+            self._using += f" AND {lifetime.attribute}"
+            self._options.append(lifetime.value)
 
     def begin_with(self, other: "Write", changes: Assignments) -> None:
         """Adds an update of a siblings table with the TTL of `other`. Both make one version."""
         if not self._history:
-            self._first = other._updating(changes)
+            self._first = [other._updating(changes)]
             return
         # A batch cannot return a context. The returned one covers concurrent versions too.
-        if len(other._send(other._updating(changes))) > 1:
+        if len(other._send([other._updating(changes)])) > 1:
             raise NotApplied(f"a concurrent write to {self._schema.name} came first: call again")
         self._options[0] = self._history.context
 
     def insert(self, edit: Edit, columns: Iterable[str], kept: Iterable[str] = ()) -> None:
         """In a siblings table, this clears all columns that are neither written nor `kept`."""
         cells = {column: stored(edit.row[column]) for column in columns}
-        self._send(self._insertion(dict.fromkeys(kept, UNSET_VALUE) | cells))
+        self._send([self._insertion(dict.fromkeys(kept, UNSET_VALUE) | cells)])
 
-    def update(self, edit: Edit, changes: Assignments, renews_marker: bool = False) -> None:
-        """`renews_marker` also rewrites the marker by which an inserted row exists."""
-        request = self._updating(changes)
-        if renews_marker and self._history:  # A batch cannot return a context.
+    def update(
+        self,
+        edit: Edit,
+        changes: Assignments,
+        writes_marker: bool = False,
+        beside: Sequence[Request] = (),
+    ) -> None:
+        """Sends the changes in one batch with `beside`. A row with a marker exists without values."""
+        requests = [self._updating(changes)] if changes.terms else []
+        if writes_marker and self._history:  # A batch cannot return a context.
             self.insert(edit, [])
-        elif renews_marker:
-            request = _batch(request, self._insertion({}))
+        elif writes_marker:
+            requests.append(self._insertion({}))
         only_adds = self._schema.mode == "merge" and not changes.removes and not self._history
-        self._send(request, not changes.appends, only_adds)
+        self._send([*requests, *beside], not changes.appends, only_adds)
 
     def delete(self) -> None:
         cql = f"DELETE FROM {self._schema.name} {self._using} {where(self._key)}"
         # Counters ignore the context, so a repetition would remove later increments.
         is_repeatable = "counter" not in self._schema.types.values()
-        self._send(Request(cql, [*self._options, *self._key.values()]), is_repeatable)
+        self._send([Request(cql, [*self._options, *self._key.values()])], is_repeatable)
 
     def _updating(self, changes: Assignments) -> Request:
         clause, cells = changes.clause()
@@ -91,9 +115,12 @@ class Write:
         return Request(cql, [*cells.values(), *self._options])
 
     def _timestamp(self) -> int:
-        """Returns a timestamp above those that were read, even if their clock was ahead."""
+        """Returns a timestamp above those that were read, even if their clock was ahead.
+
+        It leaves room for a renewal, which writes each cell at its own timestamp plus one.
+        """
         now: int = self._client.session.cluster.timestamp_generator()
-        latest = max(self._seen.write_times.values(), default=0)
+        latest = self._seen.latest_write_time + 1
         ahead = self._client.written_ahead
         row_id = self._schema.row_id(self._key)
         if latest < now and row_id not in ahead:
@@ -104,10 +131,9 @@ class Write:
         return row.timestamp
 
     def _send(
-        self, request: Request, is_repeatable: bool = True, only_adds: bool = False
+        self, requests: list[Request], is_repeatable: bool = True, only_adds: bool = False
     ) -> list[tuple[Any, ...]]:
-        if self._first:
-            request = _batch(self._first, request)
+        request = batch([*self._first, *requests])
         # In a merge table, a repetition hides the writes made in between. A table with a sloppy
         # quorum has chosen availability.
         is_strict_merge = self._schema.mode == "merge" and not self._schema.has_sloppy_quorum
@@ -130,6 +156,10 @@ class Write:
         return result.rows
 
 
-def _batch(first: Request, second: Request) -> Request:
-    cql = f"BEGIN UNLOGGED BATCH {first.cql}; {second.cql}; APPLY BATCH"
-    return Request(cql, [*first.values, *second.values])
+def batch(requests: list[Request]) -> Request:
+    """Joins statements that write one CQL partition, which makes them atomic."""
+    if len(requests) == 1:
+        return requests[0]
+    statements = "; ".join(request.cql for request in requests)
+    values = [value for request in requests for value in request.values]
+    return Request(f"BEGIN UNLOGGED BATCH {statements}; APPLY BATCH", values)
