@@ -14,13 +14,15 @@ from functools import lru_cache, partial
 from typing import Any
 
 from cassandra import AuthenticationFailed, DriverException, InvalidRequest, Unauthorized
-from cassandra.cluster import EXEC_PROFILE_DEFAULT, Cluster, NoHostAvailable, Session
+from cassandra.cluster import EXEC_PROFILE_DEFAULT, NoHostAvailable, Session
 from cassandra.connection import DefaultEndPoint, EndPoint
 from cassandra.policies import HostDistance
 from cassandra.protocol import PrepareMessage
 from cassandra.query import PreparedStatement, tuple_factory
 
 from ._balancing import LocalFirstPolicy, unwrapped
+from ._calls import Cancelled, guard
+from ._cluster import Cluster
 from ._errors import InvalidStatement, NotApplied, PermissionDenied, Unavailable
 from ._stalls import Router, send_message
 
@@ -74,6 +76,12 @@ class Connection:
 
         return self.router.send(start, statement, preferred)
 
+    def refresh(self, cql: str) -> None:
+        """Forgets the prepared statements if the markers of this one now have other types."""
+        known = self.prepare(cql, self.keyspace)
+        if _prepare(self.session, self.router, cql).query_id != known.query_id:
+            self.prepare.cache_clear()
+
     def redial(self) -> None:
         """Dials the contact points in the background, if no node is connected."""
         pools = self._session.get_pool_state().values()
@@ -96,6 +104,8 @@ class Connection:
     def _use(self, session: Session) -> None:
         self._session = session
         self._dialing = threading.Lock()
+        if (guard, (), {}) not in session._request_init_callbacks:
+            session.add_request_init_listener(guard)
         self.profile = session.execution_profile_clone_update(
             EXEC_PROFILE_DEFAULT, row_factory=tuple_factory
         )
@@ -125,6 +135,8 @@ class Connection:
                     if is_new:
                         cluster.metadata.remove_host(host)
             time.sleep(REDIAL_PAUSE_S)
+        except Cancelled:
+            log.debug("the connection was closed while dialing")
         finally:
             self._dialing.release()
 

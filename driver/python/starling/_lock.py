@@ -10,9 +10,10 @@ import threading
 import time
 import uuid
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 
+from ._calls import Call, Cancelled, sleep
 from ._errors import Error, LeaseLost, LockHeld, NotApplied
 from ._requests import Attempts, Client, Request, is_invalid, log
 from ._schema import parse_name, quoted
@@ -48,8 +49,8 @@ class Claim:
         self._set_owner = f"UPDATE {self._table} USING TTL ? SET owner = ? WHERE name = ?"
         self._name = name
         self._owner = _new_owner()
-        self.abandoned = threading.Event()
-        """Ends the wait for the lock, as if its time had passed."""
+        # The token that the last claim has read, and its new one, if that claim may be applied.
+        self._claimed: tuple[int | None, int] | None = None
         self._ttl = math.ceil(ttl)
         # The margin allows for clock skew between the nodes.
         self._usable_s = self._ttl - max(self._ttl / 10, 1)
@@ -59,24 +60,33 @@ class Claim:
     @contextmanager
     def hold(self, wait: float) -> Iterator[Lease]:
         try:
-            lease = self._acquire(wait)
-        except NotApplied as error:
-            if not is_invalid(error):
-                raise
-            self._create_table()
-            lease = self._acquire(wait)
-        ended = threading.Event()
-        renewer = threading.Thread(target=self._keep, args=(lease, ended), daemon=True)
-        renewer.start()
+            lease = self._create_and_acquire(wait)
+        except BaseException as error:
+            if self._claimed and not isinstance(error, Exception):
+                Call(is_independent=True).run(self._release, False, self._claimed)
+            raise
+        renewals = Call(is_independent=True)
+        renewer = threading.Thread(target=self._keep, args=(lease, renewals), daemon=True)
         try:
+            renewer.start()
             yield lease
         finally:
-            ended.set()
-            was_kept = self._release(lease.held)
-            renewer.join()
+            renewals.cancel()
+            was_kept = Call(is_independent=True).run(self._release, lease.held)
+            if renewer.is_alive():
+                renewer.join()
             lease.expires_at = -math.inf
         if not was_kept:
             raise LeaseLost(f"the lease of the lock {self._name!r} ended before its release")
+
+    def _create_and_acquire(self, wait: float) -> Lease:
+        try:
+            return self._acquire(wait)
+        except NotApplied as error:
+            if not is_invalid(error):
+                raise
+        self._create_table()
+        return self._acquire(wait)
 
     def _acquire(self, wait: float) -> Lease:
         select = f"SELECT owner, fencing_token FROM {self._table} WHERE name = ?"
@@ -94,10 +104,6 @@ class Claim:
                 else:  # An earlier attempt may have been applied.
                     is_ours = owner == self._owner and self._renew()
             except Error as error:
-                # After an unknown outcome, the lock may be ours, and must be released.
-                may_be_ours = attempts.unknown or not isinstance(error, NotApplied)
-                if self.abandoned.is_set() and not may_be_ours:
-                    raise
                 attempts.failed(error)
                 continue
             # A slow claim leaves too little of the lease, so the next round renews it first.
@@ -105,11 +111,12 @@ class Claim:
             if is_ours and time.monotonic() - sent_at < slowest_s:
                 return Lease(token, sent_at + self._usable_s)
             # A claim can lose against a delayed attempt of its own, which the next read shows.
-            gives_up = time.monotonic() >= give_up_at or self.abandoned.is_set()
-            if owner not in (None, self._owner) and gives_up:
-                raise LockHeld(f"another client holds the lock {self._name!r} (owner {owner})")
+            if owner not in (None, self._owner):
+                self._claimed = None
+                if time.monotonic() >= give_up_at:
+                    raise LockHeld(f"another client holds the lock {self._name!r} (owner {owner})")
             attempts.deadline = time.monotonic() + self._client.retry_for
-            attempts.pause(self.abandoned)
+            attempts.pause()
 
     def _claim(self, last: int | None, token: int) -> bool:
         # `TTL 0` keeps the token even if the table has a default TTL.
@@ -118,25 +125,41 @@ class Claim:
             f"UPDATE {self._table} USING TTL 0 SET fencing_token = ? WHERE name = ?; APPLY BATCH"
         )
         request = self._request(cql, self._ttl, self._owner, self._name, last, token, self._name)
-        return bool(self._client.send(request).rows[0][0])
+        earlier, self._claimed = self._claimed, (last, token)
+        try:
+            return bool(self._client.send(request).rows[0][0])
+        except NotApplied:
+            self._claimed = earlier
+            raise
 
     def _renew(self) -> bool:
         return bool(self._client.send(self._renewal).rows[0][0])
 
-    def _keep(self, lease: Lease, ended: threading.Event) -> None:
+    def _keep(self, lease: Lease, renewals: Call) -> None:
         """Renews the lease whenever a third of its remaining time has passed."""
-        while not ended.wait(max((lease.expires_at - time.monotonic()) / 3, 0.05)) and lease.held:
-            sent_at = time.monotonic()
-            try:
-                lease.expires_at = sent_at + self._usable_s if self._renew() else -math.inf
-            except Error as error:
-                log.warning("cannot renew the lock %r: %s", self._name, error)
+        with suppress(Cancelled), renewals:
+            while True:
+                sleep(max((lease.expires_at - time.monotonic()) / 3, 0.05))
+                if not lease.held:
+                    return
+                sent_at = time.monotonic()
+                try:
+                    lease.expires_at = sent_at + self._usable_s if self._renew() else -math.inf
+                except Error as error:
+                    log.warning("cannot renew the lock %r: %s", self._name, error)
 
-    def _release(self, was_held: bool) -> bool:
+    def _release(self, was_held: bool, claimed: tuple[int | None, int] | None = None) -> bool:
         """Frees the lock. Returns whether the lease has lasted until now."""
         cql = f"UPDATE {self._table} SET owner = null WHERE name = ? IF owner = ?"
         attempts = Attempts(min(self._client.retry_for, self._ttl))
         try:
+            if claimed:  # The claim may still be on its way. It fails once its token is used.
+                last, token = claimed
+                use_token = (
+                    f"UPDATE {self._table} USING TTL 0 SET fencing_token = ? WHERE name = ? "
+                    "IF owner = null AND fencing_token = ?"
+                )
+                self._client.run(self._request(use_token, token, self._name, last), attempts)
             result = self._client.run(self._request(cql, self._name, self._owner), attempts)
         except Error as error:
             log.warning("cannot release the lock %r, so it will expire: %s", self._name, error)

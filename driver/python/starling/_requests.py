@@ -8,11 +8,11 @@ import logging
 import math
 import random
 import re
-import threading
 import time
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from copy import copy
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
 import cassandra
@@ -22,6 +22,7 @@ from cassandra.connection import ConnectionException
 from cassandra.policies import FallthroughRetryPolicy
 from cassandra.query import SimpleStatement
 
+from ._calls import Call, sleep
 from ._connection import Connection
 from ._errors import (
     Error,
@@ -39,6 +40,8 @@ log = logging.getLogger("starling")
 
 PAGE_ROWS = 500
 QUORUM_LEVELS = ("QUORUM", "LOCAL_QUORUM", "EACH_QUORUM", "ALL")
+# While a cluster is forming, it may soon have enough members for a level.
+FORMING_S = 15
 
 _NOT_READY = (NoHostAvailable, protocol.IsBootstrappingErrorMessage)
 _BUSY = (
@@ -80,6 +83,8 @@ class Request:
     """Receives the types of the result's columns."""
     coordinator: Any = None
     """Receives the node that has responded."""
+    warnings: list[str] = field(default_factory=list)
+    """Receives the warnings of the last response."""
 
 
 class Result(NamedTuple):
@@ -98,22 +103,28 @@ class Attempts:
         self.unknown = 0
         self._repeats = repeats
         self._pause_max_s = 0.01
+        self._formed_by = math.inf
 
     def failed(self, error: Error, is_transient: bool = False) -> None:
         """Pauses before the next attempt, or raises the outcome of all attempts."""
         cause = error.__cause__
         self.unknown += isinstance(error, OutcomeUnknown)
-        is_transient |= isinstance(cause, _TRANSIENT) and not is_level_impossible(cause)
-        if is_transient and self.unknown <= self._repeats and time.monotonic() < self.deadline:
+        now = time.monotonic()
+        if is_level_impossible(cause):
+            self._formed_by = min(self._formed_by, now + FORMING_S)
+            is_transient = now < self._formed_by
+        else:
+            is_transient |= isinstance(cause, _TRANSIENT) or _is_outdated(cause)
+        if is_transient and self.unknown <= self._repeats and now < self.deadline:
             self.pause()
         elif self.unknown:
             raise OutcomeUnknown(f"the write may have been applied: {error}") from cause
         else:
             raise error
 
-    def pause(self, until: threading.Event | None = None) -> None:
-        """Sleeps with exponential backoff and jitter, or until the event is set."""
-        (until.wait if until else time.sleep)(random.uniform(0, self._pause_max_s))
+    def pause(self) -> None:
+        """Sleeps with exponential backoff and jitter."""
+        sleep(random.uniform(0, self._pause_max_s))
         self._pause_max_s = min(2 * self._pause_max_s, 0.5)
 
 
@@ -175,12 +186,22 @@ class Client:
             try:
                 return self.send(request)
             except Error as error:
-                if is_unavailable(error) and not request.waits_for_nodes:
+                lacks_nodes = is_unavailable(error) or is_level_impossible(error.__cause__)
+                if lacks_nodes and not request.waits_for_nodes:
                     raise
                 attempts.failed(error)
 
     def send(self, request: Request) -> Result:
-        """Sends a request once."""
+        """Has a request executed at most once. Raises `Cancelled` if the current call is."""
+        with Call():  # After Ctrl-C, cassandra-driver must not continue with the request.
+            try:
+                return self._send(request)
+            except NotApplied as error:
+                if not _is_outdated(error.__cause__):
+                    raise
+            return self._send(request)
+
+    def _send(self, request: Request) -> Result:
         is_read = request.cql.lstrip().upper().startswith("SELECT")
         statement = self.statement(request)
         future = self.connection.execute(
@@ -193,7 +214,12 @@ class Client:
             result = future.result()
         except Exception as cause:
             self._preferred = None
-            if isinstance(cause, _OF_NODE) and not is_level_impossible(cause):
+            if _is_outdated(cause):
+                self.connection.prepare.cache_clear()
+                raise Unavailable(f"the types of the columns have changed: {cause}") from cause
+            if is_level_impossible(cause):
+                self.warn([str(cause)] if request.waits_for_nodes else [])
+            elif isinstance(cause, _OF_NODE):
                 self.connection.redial()
                 for host in future.attempted_hosts:
                     self.connection.router.avoid(host)
@@ -203,7 +229,7 @@ class Client:
             if is_read or (isinstance(cause, _NOT_APPLIED) and not is_partial):
                 raise _refusal(cause, request.cql) from cause
             raise OutcomeUnknown(str(cause)) from cause
-        warnings = future.warnings or []
+        warnings = request.warnings = future.warnings or []
         if "USING CONTEXT" in request.cql:  # The next change merges the siblings.
             warnings = [warning for warning in warnings if "read context()" not in warning]
         self.warn(warnings)
@@ -221,7 +247,7 @@ class Client:
         """Prepares a request if necessary, and binds its values."""
         if self.session.is_shutdown:
             raise NotApplied("the connection is closed")
-        statement = self._bind(request) if request.values else SimpleStatement(request.cql)
+        statement = self._bind_current(request) if request.values else SimpleStatement(request.cql)
         levels = cassandra.ConsistencyLevel
         statement.consistency_level = levels.name_to_value[request.consistency or self.consistency]
         statement.serial_consistency_level = levels.SERIAL
@@ -236,6 +262,17 @@ class Client:
         except Exception as cause:
             self.connection.redial()
             raise _refusal(cause, cql) from cause
+
+    def _bind_current(self, request: Request) -> Any:
+        try:
+            return self._bind(request)
+        except Error:
+            raise
+        except Exception:  # noqa: BLE001 (the next attempt raises it again)
+            # The value may fit a column that has another type by now.
+            with suppress(Exception):
+                self.connection.refresh(request.cql)
+        return self._bind(request)
 
     def _bind(self, request: Request) -> Any:
         prepared = self.prepare(request.cql)
@@ -265,6 +302,11 @@ def is_unavailable(error: Error) -> bool:
 def is_level_impossible(cause: BaseException | None) -> bool:
     """Whether the cluster has too few members for the level, even if all of them are live."""
     return isinstance(cause, cassandra.Unavailable) and "can never be met" in str(cause)
+
+
+def _is_outdated(cause: BaseException | None) -> bool:
+    """Whether a node has refused a prepared statement whose markers now have other types."""
+    return type(cause) is cassandra.DriverException and str(cause).startswith("ID mismatch")
 
 
 def _refusal(cause: Exception, cql: str) -> NotApplied:

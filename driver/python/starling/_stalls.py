@@ -12,6 +12,8 @@ import threading
 import time
 from collections.abc import Callable
 from contextlib import suppress
+from contextvars import Context
+from functools import partial
 from queue import Empty, SimpleQueue
 from typing import Any
 
@@ -21,6 +23,7 @@ from cassandra.pool import Host
 from cassandra.protocol import QueryMessage
 
 from ._balancing import LocalFirstPolicy, is_local, unwrapped
+from ._calls import guard
 from ._health import AVOID_MAX_S, LATE_MIN_S, LATE_SCAN_S, PROBE_INTERVAL_S, NodeHealth, Standing
 
 # It needs no permission, no disk and no other node.
@@ -151,8 +154,9 @@ class Router:
     def _suspect(self, host: Host) -> None:
         health = self._health(host)
         if not health.prober.locked():
+            watch = partial(Context().run, self._watch, host, health)  # It belongs to no call.
             with suppress(RuntimeError):  # The process is exiting, or has too many threads.
-                threading.Thread(target=self._watch, args=(host, health), daemon=True).start()
+                threading.Thread(target=watch, daemon=True).start()
 
     def _watch(self, host: Host, health: NodeHealth) -> None:
         """Probes a node until it is no longer avoided."""
@@ -219,6 +223,7 @@ def send_message(session: Session, message: Any, timeout: float, host: Host | No
     """Sends a protocol message once, and returns its future."""
     once = policies.FallthroughRetryPolicy()
     future = ResponseFuture(session, message, None, timeout, retry_policy=once, host=host)
+    guard(future)
     future.send_request()
     return future
 
