@@ -5,7 +5,6 @@ Events have no global order, so an event only names a row, which is then read ag
 Invariant: a page carries a new position only when all rows before that position were yielded.
 """
 
-import time
 from collections.abc import Generator, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
@@ -14,6 +13,7 @@ from functools import cached_property
 from itertools import islice
 from typing import Any, Generic
 
+from ._calls import Call, sleep
 from ._errors import InvalidRow, NotApplied, PositionLost
 from ._reader import Reader
 from ._requests import PAGE_ROWS, QUORUM_LEVELS, Request, is_invalid, log
@@ -103,7 +103,7 @@ def follow(reader: Reader, position: bytes | None, snapshot: bool) -> Iterator[P
         page.position = position = last[1]
         yield page
         if not events:
-            time.sleep(IDLE_PAUSE_S)
+            sleep(IDLE_PAUSE_S)
 
 
 def _read_events(
@@ -124,8 +124,9 @@ def _read_events(
         last = yield from _scan(reader, partition, first)
         yield last
     page = Page(reader, position)
-    with ThreadPoolExecutor(CONCURRENT_READS) as pool:
-        for key, row in pool.map(lambda key: (key, reader.read(key, RETRY_FOR_S)), keys.values()):
+    with ThreadPoolExecutor(CONCURRENT_READS) as pool, Call() as call:
+        rows = pool.map(lambda key: call.run(reader.read, key, RETRY_FOR_S), keys.values())
+        for key, row in zip(keys.values(), rows, strict=True):
             if row.versions:
                 page.versions.append(row.versions)
             else:

@@ -13,6 +13,7 @@ from numbers import Integral
 from typing import Any, Generic, Literal, TypeVar, overload
 
 from ._bulk import Prepared, write_all
+from ._calls import holding
 from ._changes import Page, follow, typed_page
 from ._edit import Edit
 from ._errors import Error, InvalidContext, InvalidRow, NotApplied
@@ -331,7 +332,7 @@ class BaseTable(Generic[R]):
             yield None
         else:
             history = self._history.of(self._reader.schema.row_id(key))
-            with history.lock():
+            with holding(history.lock()):
                 yield history
 
     def _read(
