@@ -16,6 +16,7 @@ import threading
 import time
 import unittest
 from concurrent.futures import ThreadPoolExecutor
+from unittest import mock
 
 from cassandra.cluster import Cluster
 from cassandra.query import dict_factory
@@ -239,13 +240,16 @@ class Rows(unittest.TestCase):
             self.assertRaisesRegex(kind, text, call)
         self.assertEqual(list(carts.find()), [])
 
-    def test_a_level_that_needs_more_members_is_not_retried(self):
+    def test_a_level_that_needs_more_members_is_retried_briefly(self):
         replication = {"class": "SimpleStrategy", "replication_factor": 3}
         db.execute(f"CREATE KEYSPACE wide WITH replication = {replication}")
         db.execute("CREATE TABLE wide.t (k int PRIMARY KEY, n int) WITH conflict = 'merge'")
         table = starling.wrap(db.session, timeout=30, retry_for=math.inf).table("wide.t")
         for sloppy in False, True:
-            with self.assertRaisesRegex(starling.NotApplied, "can never be met") as caught:
+            with (
+                mock.patch("starling._requests.FORMING_S", 0.5),
+                self.assertRaisesRegex(starling.NotApplied, "can never be met") as caught,
+            ):
                 table.change(1, assign(n=1), sloppy=sloppy)
             self.assertNotIn("sloppy", str(caught.exception))
         self.assertIsNone(table.using(sloppy=True).get(1))
