@@ -36,5 +36,8 @@ class History:
             self._rows.popitem(last=False)
         return row
 
+    def is_empty(self) -> bool:
+        return not self._rows
+
     def __contains__(self, row_id: Hashable) -> bool:
         return row_id in self._rows

@@ -12,14 +12,15 @@ from itertools import islice
 from numbers import Integral
 from typing import Any, Generic, Literal, TypeVar, overload
 
-from ._bulk import Prepared, write_all
+from ._batches import needs_no_read, write_batches
+from ._bulk import Prepared, read_all, write_all
 from ._calls import holding
 from ._changes import Page, follow, typed_page
 from ._edit import Edit
 from ._errors import Error, InvalidContext, InvalidRow, NotApplied
 from ._history import History, RowHistory
 from ._model import ClassModel, Editor
-from ._ranges import Range, parse_bound
+from ._ranges import read_range
 from ._reader import Reader, StoredRow
 from ._requests import Attempts, Request, is_invalid, is_unavailable, log
 from ._schema import quote, quoted, where
@@ -92,6 +93,12 @@ class BaseTable(Generic[R]):
         versions = self._versions(key)
         return self._reader.merged(versions) if versions else None
 
+    def get_many(self, keys: Iterable[Any], /) -> list[R | None]:
+        """Calls `get` for a few keys at a time, and returns the results in their order."""
+        if isinstance(keys, str | bytes):
+            raise TypeError(f"get_many() takes a list of keys, not {type(keys).__name__}")
+        return read_all(keys, self.get)
+
     def read(
         self, key: Any, *, sloppy: bool | None = None, context: str | None = None
     ) -> Reading[R]:
@@ -114,8 +121,7 @@ class BaseTable(Generic[R]):
 
     def range(
         self,
-        partition: Any,
-        *,
+        *partitions: Any,
         after: Any = None,
         start: Any = None,
         end: Any = None,
@@ -123,20 +129,17 @@ class BaseTable(Generic[R]):
         descending: bool = False,
         limit: int | None = None,
     ) -> Iterator[R]:
-        """Yields up to `limit` merged rows of a CQL partition, ordered by their clustering key.
+        """Yields up to `limit` merged rows of CQL partitions, ordered by their clustering key.
 
-        `after` and `before` are exclusive, and `start` and `end` inclusive. Each is a value of the
-        first clustering column, or a tuple of the first ones.
+        Rows with equal clustering keys come in the order of `partitions`. `after` and `before` are
+        exclusive, and `start` and `end` inclusive. Each is a value of the first clustering column,
+        a tuple of the first ones, or a row. To continue a range, pass its last row as `after`, or
+        as `before` if it descends.
         """
         self._refuse_causal("range()")
-        reader = self._reader
-        if limit is not None and limit < 0:
-            raise ValueError(f"invalid limit {limit}: expected None, or a number from 0")
-        key = reader.model.encode(reader.schema.bind_key(partition, is_partition=True))
-        lower = parse_bound(reader, after=after, start=start)
-        upper = parse_bound(reader, before=before, end=end)
-        rows = Range(reader, key, lower, upper, bool(descending), limit).rows()
-        return islice(reader.readable(rows), limit)
+        bounds = {"after": after, "start": start, "end": end, "before": before}
+        rows = read_range(self._reader, partitions, descending=descending, limit=limit, **bounds)
+        return islice(self._reader.readable(rows), limit)
 
     @overload
     def change(
@@ -411,11 +414,14 @@ class TypedTable(BaseTable[T]):
         return self._assign("put", *self._split(item), context)
 
     def put_many(self, items: Iterable[T], /) -> int:
-        """Calls `put` for a few objects at a time, and returns their number.
+        """Writes objects as `put` does, and returns their number.
 
         Objects with one key keep their order. After an error, no more objects are taken, and the
-        error says how many were written.
+        error says how many were written. A last-write-wins table gets batches without reads, so a
+        stored value from a clock that is ahead stays.
         """
+        if not self._is_sloppy and needs_no_read(self._reader):
+            return write_batches(self._reader, items, self._ttl)
 
         def prepare(item: T) -> Prepared:
             key, columns = self._split(item)
