@@ -29,7 +29,7 @@ class Writes:
         """The number of objects that the writes cover, including those that start later."""
         self.has_failed = False
         self._pool = pool
-        self._running: deque[tuple[int, Hashable, Future[object]]] = deque()
+        self._running: deque[tuple[int, Hashable, Future[None]]] = deque()
 
     def start(self, first: int, write: Callable[[], object], row_id: Hashable = None) -> None:
         """Does nothing after a failure. Two writes with one `row_id` never overlap."""
