@@ -181,7 +181,8 @@ class PutMany(unittest.TestCase):
         count = int(str(caught.exception).split("the first ")[1].split()[0])
         self.assertTrue(400 < count <= 500, count)
         self.assertEqual([it.c for it in table.range("a", "b", limit=count)], [*range(count)])
-        self.assertRaises(starling.InvalidStatement, table.put_many, [cls("", 1), cls("", 2)])
+        with self.assertRaisesRegex(starling.InvalidStatement, "the first 0 objects$"):
+            table.put_many([cls("", 1), cls("", 2)])
 
     def test_a_stalled_source_holds_nothing_back(self):
         table = db.table(create(SLOT, "lww"), Slot)

@@ -55,10 +55,11 @@ class Writes:
     def explain(self, error: Exception) -> None:
         """Adds the progress to an error, or replaces one that denies it."""
         written = self._running[0][0] if self._running else self.taken
-        progress = f"put_many() has written the first {written} objects"
-        progress += ", and perhaps later ones" * bool(self._running)
         are_refused = all(isinstance(it.exception(), NotApplied) for *_, it in self._running)
-        if isinstance(error, NotApplied) and (written or not are_refused):
+        may_have_written = written or not are_refused
+        progress = f"put_many() has written the first {written} objects"
+        progress += ", and perhaps later ones" * bool(self._running and may_have_written)
+        if isinstance(error, NotApplied) and may_have_written:
             raise OutcomeUnknown(f"{error}; {progress}") from error
         if isinstance(error, Error) or type(error) in (TypeError, ValueError):
             error.args = (f"{error}; {progress}",)
