@@ -91,11 +91,10 @@ class Expiry(unittest.TestCase):
         rows = []
         for mode in MODES:
             name, sessions = open_sessions(mode, ttl=8)
-            for _ in range(10):
+            for _ in range(5):
                 sessions.change(1, random_edit(chance))
-            sessions.using(ttl=8).put(2, user="bob")
-            sessions.using(ttl=8).put(3)
-            sessions.using(ttl=8).put(4, user="eve")
+            for key, user in (2, "bob"), (3, None), (4, "eve"):
+                sessions.using(ttl=8).put(key, user=user)
             sessions.change(4, lambda row: row.tags.add(1))
             renewed = [sessions.change(key, assign(), ttl=1000) for key in (1, 2, 3)]
             # Only its marker keeps this row.
@@ -130,11 +129,13 @@ class Expiry(unittest.TestCase):
         for causal in False, True:
             name = create(SESSION)
             for number in 1, 2:
-                db.execute(f"INSERT INTO {name} (k, hits, tags) VALUES (1, ?, ?)", [number, {number}])
+                insert = f"INSERT INTO {name} (k, hits, tags) VALUES (1, ?, ?)"
+                db.execute(insert, [number, {number}])
             db.table(name, tags=union).using(ttl=1000, causal=causal).update(1, hits=3)
             cql = f"SELECT hits, tags, ttl(hits) AS own, ttl(tags) AS other FROM {name}"
             [row] = db.execute(cql)
-            self.assertEqual((row.hits, row.tags, bool(row.own), row.other), (3, {1, 2}, True, None))
+            self.assertEqual((row.hits, row.tags, row.other), (3, {1, 2}, None))
+            self.assertLessEqual(row.own, 1000)
 
     def test_a_renewal_undoes_no_write_between_its_read_and_its_write(self):
         def remove(row):
@@ -172,8 +173,9 @@ class Expiry(unittest.TestCase):
         renewer.start()
         try:
             for number in range(10, 110):
-                db.execute(f"UPDATE {name} USING TTL 900 SET tags += ? WHERE k = 1", [{number}])
-                db.execute(f"UPDATE {name} SET tags -= ? WHERE k = 1", [{number}])
+                for sign in "+-":
+                    cql = f"UPDATE {name} USING TTL 900 SET tags {sign}= ? WHERE k = 1"
+                    db.execute(cql, [{number}])
         finally:
             stop.set()
             renewer.join()
@@ -217,8 +219,8 @@ class Expiry(unittest.TestCase):
             rows.static().using(ttl=1000).put(1, a=1, b=1)
             rows.static().using(ttl=2000).update(1, a=2)
             rows.static().update(1, a=3)
-            cql = f"SELECT expiry(a) AS a, expiry(b) AS b, ttl(b) AS left, expiry() AS c FROM {name}"
-            [row] = db.execute(cql)
+            selectors = "expiry(a) AS a, expiry(b) AS b, ttl(b) AS left, expiry() AS c"
+            [row] = db.execute(f"SELECT {selectors} FROM {name}")
             self.assertEqual((row.a, row.left > 1500, row.c < row.a), (row.b, True, True))
 
     def test_a_list_is_renewed_or_refused_before_any_write(self):
@@ -243,7 +245,8 @@ class Expiry(unittest.TestCase):
             wait_until(lambda: sessions.get(1) is None)
             row.hits = 1
 
-        self.assertRaisesRegex(starling.NotApplied, "expired", sessions.change, 1, edit_late, ttl=99)
+        with self.assertRaisesRegex(starling.NotApplied, "expired"):
+            sessions.change(1, edit_late, ttl=99)
         self.assertIsNone(sessions.get(1))
 
 

@@ -277,9 +277,9 @@ class BaseTable(Generic[R]):
         self._refuse_view()
         covered = self._parse(context)
         options = Options(method.startswith("put"), set(assigned), self._ttl, self._is_typed)
-        if self._ttl is not None and reader.schema.mode == "lww":
-            if CausalSet in reader.rules.values():
-                raise ValueError("ttl with a CausalSet needs a siblings table or a merge table")
+        has_causal_set = CausalSet in reader.rules.values()
+        if self._ttl is not None and reader.schema.mode == "lww" and has_causal_set:
+            raise ValueError("ttl with a CausalSet needs a siblings table or a merge table")
         with self._turn(key) as history:
             read = partial(self._read, key, history, None, covered, create, for_write=True)
             seen = read()

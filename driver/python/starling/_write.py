@@ -88,7 +88,7 @@ class Write:
         writes_marker: bool = False,
         beside: Sequence[Request] = (),
     ) -> None:
-        """Sends the changes in one batch with `beside`. A row with a marker exists without values."""
+        """Sends the changes in one batch with `beside`. A marker keeps a row without values."""
         requests = [self._updating(changes)] if changes.terms else []
         if writes_marker and self._history:  # A batch cannot return a context.
             self.insert(edit, [])
