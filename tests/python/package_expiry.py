@@ -90,7 +90,7 @@ class Expiry(unittest.TestCase):
         chance = random.Random(1)
         rows = []
         for mode in MODES:
-            name, sessions = open_sessions(mode, ttl=8)
+            _, sessions = open_sessions(mode, ttl=8)
             for _ in range(5):
                 sessions.change(1, random_edit(chance))
             for key, user in (2, "bob"), (3, None), (4, "eve"):
@@ -186,7 +186,7 @@ class Expiry(unittest.TestCase):
         elements = {
             "uuid": [UUID(int=2**127 + 1, version=1), UUID(int=2**70, version=1), UUID(int=5)],
             "text": ["é", "b", "B"],
-            "decimal": [Decimal("10"), Decimal("-1.5"), Decimal("2")],
+            "decimal": [Decimal(10), Decimal("-1.5"), Decimal(2)],
             "inet": ["10.0.0.9", "10.0.0.10", "::1"],
         }
         for kind, values in elements.items():
