@@ -9,6 +9,7 @@
 
 from . import aio
 from ._changes import Page
+from ._classes import Column
 from ._database import Database, connect, wrap
 from ._errors import (
     Conflict,
@@ -30,6 +31,7 @@ from ._values import CausalSet, Reading, Row, Rule, newest, union
 
 __all__ = [
     "CausalSet",
+    "Column",
     "Conflict",
     "Database",
     "Error",

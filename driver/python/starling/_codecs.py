@@ -1,33 +1,40 @@
-"""Converts between the values of annotated classes and cassandra-driver's. This module does no I/O.
+"""Converts between the values of annotated classes and those of a `Row`. This module does no I/O.
 
 Invariant: an edited value keeps the stored form of its unchanged parts. A default therefore stays
-null, and a field that the class omits keeps its value.
+null, and a field that the class omits keeps its value. `clears` finds where that is impossible.
 """
 
-import dataclasses
 import operator
 import struct
-from collections import abc
+from collections import Counter, abc
 from collections.abc import Callable, Hashable
-from datetime import date, datetime, time, timedelta, timezone
+from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from enum import Enum
 from ipaddress import IPv4Address, IPv6Address, ip_address
+from itertools import zip_longest
 from numbers import Integral, Real
 from types import NoneType, UnionType
-from typing import Annotated, Any, Literal, Union, get_args, get_origin, get_type_hints
+from typing import Annotated, Any, Literal, Union, get_args, get_origin
 from uuid import UUID
 
 from cassandra import cqltypes
-from cassandra.util import Date, Duration, Time
 
-from ._requests import log
-from ._serialized import INTEGERS, PROTOCOL_VERSION, TEXTS, fields, plain, same, serialized
+from . import _scalars
+from ._classes import NO_DEFAULT, Class
+from ._serialized import (
+    INTEGERS,
+    PROTOCOL_VERSION,
+    TEXTS,
+    fields,
+    is_float_vector,
+    plain,
+    serialized,
+)
 from ._values import CausalSet, _FrozenMap, stored
 
 INVALID_VALUE = (ArithmeticError, TypeError, ValueError, struct.error)
 
-_NO_DEFAULT: Any = dataclasses.MISSING
 _ADDRESSES = IPv4Address, IPv6Address
 _PYTHON_TYPES: dict[str, type] = {
     **dict.fromkeys([*TEXTS, "inet"], str),
@@ -56,6 +63,8 @@ _ACCEPTED: dict[str, Any] = {
     "decimal": (Decimal, int),
     "inet": (str, *_ADDRESSES),
 }
+# Serializing checks their range or their characters.
+_CHECKED = *TEXTS, *INTEGERS, "counter", "decimal", "duration"
 
 
 class Codec:
@@ -63,6 +72,8 @@ class Codec:
 
     def __init__(self, kind: Any) -> None:
         self.kind = kind
+        self.nested: list[_Record] = []
+        """The codecs of the nested classes, at any depth."""
 
     def decode(self, value: Any) -> Any:
         return value
@@ -86,18 +97,32 @@ class Codec:
         """Encodes `after`, unless it equals `before`, which was decoded from `old`."""
         return old if self.form(before) == self.form(after) else self.encode(after, old)
 
+    def omitted(self, value: Any) -> str | None:
+        """Names a field that is set in a stored value, and that a nested class omits."""
+        return None
+
+    def clears(self, old: Any, new: Any) -> str | None:
+        """Names such a field that `new` loses. Removing a whole value or element loses none."""
+        return None
+
+    def omits_fields(self, kind: Any) -> bool:
+        """Whether a nested class may omit a field of the column's current type."""
+        if self.nested and kind.cass_parameterized_type() != self.kind.cass_parameterized_type():
+            return True
+        return any(it.is_partial for it in self.nested)
+
 
 class Field(Codec):
     """A column, or a part of a user-defined value or a tuple. Only these can be null."""
 
-    def __init__(self, name: Any, inner: Codec, hint: Any, default: Any = _NO_DEFAULT) -> None:
+    def __init__(self, name: Any, inner: Codec, hint: Any, default: Any = NO_DEFAULT) -> None:
         super().__init__(inner.kind)
         self.name = name
         self.inner = inner
         self.default = default
         is_optional = not {NoneType, Any}.isdisjoint(_options(hint))
-        self.takes_none = default is None or (is_optional and default is _NO_DEFAULT)
-        self.is_required = default is _NO_DEFAULT and not is_optional
+        self.takes_none = default is None or (is_optional and default is NO_DEFAULT)
+        self.is_required = default is NO_DEFAULT and not is_optional
 
     def decode_into(self, arguments: dict[Any, Any], value: Any) -> None:
         """Adds the field to the arguments of its class, unless that has a default for a null."""
@@ -115,60 +140,6 @@ class Field(Codec):
             result = "be unreadable" if self.is_required else "read as its default"
             raise ValueError(f"None in the field {self.name!r} would {result}")
         return None
-
-
-class Class:
-    """The fields of a dataclass or a pydantic model."""
-
-    def __init__(self, cls: Any) -> None:
-        self.cls = cls
-        self.members: dict[str, tuple[Any, Any]] = {}
-        """The annotation and the default of each field. A factory stands for its default."""
-        self._set_later: list[str] = []
-        self._has_aliases = False
-        if not isinstance(cls, type):
-            raise TypeError(f"expected a dataclass or a pydantic model, not {cls!r}")
-        if infos := getattr(cls, "__pydantic_fields__", None) or getattr(cls, "model_fields", None):
-            for name, info in infos.items():
-                default = _NO_DEFAULT if info.is_required() else info.default
-                self.members[name] = info.annotation, default
-                self._has_aliases |= info.validation_alias is not None
-        elif dataclasses.is_dataclass(cls):
-            hints = get_type_hints(cls)
-            for it in dataclasses.fields(cls):
-                default = it.default_factory if it.default is _NO_DEFAULT else it.default
-                self.members[it.name] = hints[it.name], default
-            self._set_later = [it.name for it in dataclasses.fields(cls) if not it.init]
-            for name, hint in hints.items():
-                if isinstance(hint, dataclasses.InitVar) and not hasattr(cls, name):
-                    raise TypeError(f"the InitVar {cls.__name__}.{name} needs a default")
-        else:
-            raise TypeError(f"expected a dataclass or a pydantic model, not {_name(cls)}")
-
-    def build(self, arguments: dict[str, Any]) -> Any:
-        later = {name: arguments.pop(name) for name in self._set_later if name in arguments}
-        try:
-            if self._has_aliases:
-                validator = self.cls.__pydantic_validator__
-                return validator.validate_python(arguments, by_alias=False, by_name=True)
-            instance = self.cls(**arguments)
-        except Exception as error:  # The application's validators can raise anything.
-            raise ValueError(f"{type(error).__name__}: {error}") from error
-        for name, value in later.items():
-            object.__setattr__(instance, name, value)
-        return instance
-
-    def check(self, value: Any) -> None:
-        """Refuses an object with values that a write would drop, such as a misspelt attribute."""
-        _require(value, self.cls, _name(self.cls))
-        names = [*(getattr(value, "__pydantic_extra__", None) or ())]
-        if type(value) is not self.cls:
-            names += Class(type(value)).members
-        if not hasattr(value, "__post_init__"):  # That may set attributes of its own.
-            names += getattr(value, "__dict__", ())
-        for name in names:
-            if not (name in self.members or name.startswith("_") or hasattr(self.cls, name)):
-                raise ValueError(f"cannot write {name!r}, which is no field of {_name(self.cls)}")
 
 
 def codec(kind: Any, hint: Any, is_hashed: bool = False) -> Codec:
@@ -194,6 +165,8 @@ def codec(kind: Any, hint: Any, is_hashed: bool = False) -> Codec:
     elif origin in (Any, list, abc.Sequence, abc.MutableSequence) or _is_variadic(hint):
         of_element = getattr(kind, "subtype", None) or kind.subtypes[0]  # A vector, or a list.
         element = codec(of_element, (*arguments, Any)[0], is_hashed)
+        if is_float_vector(kind) and isinstance(element, _Scalar):
+            element.to_stored = _scalars.rounded_float  # Its numbers are not shortened.
         return _Elements(kind, element, tuple if is_hashed or origin is tuple else list)
     raise TypeError(f"{_name(hint)} does not fit {kind.cql_parameterized_type()}")
 
@@ -208,6 +181,7 @@ class Counted(Codec):
         if self._origin not in (Any, CausalSet, set, frozenset, abc.Set, abc.MutableSet):
             raise TypeError(f"the rule CausalSet needs a set, not {_name(hint)}")
         self._counts = _Map(kind, (*get_args(hint), Any)[0], int, is_hashed=False)
+        self.nested = self._counts.nested
 
     def decode(self, value: Any) -> Any:
         elements = CausalSet.from_counts(self._counts.decode(stored(value)))
@@ -223,6 +197,9 @@ class Counted(Codec):
     def key_form(self, key: Any) -> Hashable:
         return self._counts.key_form(key)
 
+    def clears(self, old: Any, new: Any) -> str | None:
+        return self._counts.clears(dict.fromkeys(old or ()), dict.fromkeys(new or ()))
+
 
 class _Scalar(Codec):
     def __init__(self, kind: Any, options: list[Any]) -> None:
@@ -230,7 +207,8 @@ class _Scalar(Codec):
         name = kind.typename
         self._type = _PYTHON_TYPES[name]
         self._accepted = _ACCEPTED.get(name, self._type)
-        self._to_stored, self._from_stored = _CONVERSIONS.get(name, (None, None))
+        self.to_stored, self._from_stored = _CONVERSIONS.get(name, (None, None))
+        self._is_checked = name in _CHECKED
         self._enum: Any = None
         if name == "inet" and options and set(options) <= set(_ADDRESSES):
             self._from_stored = ip_address
@@ -254,8 +232,9 @@ class _Scalar(Codec):
             value = self._enum(value).value
         if type(value) is not self._type:
             _require(value, self._accepted, _name(self._type))
-        value = self._to_stored(value) if self._to_stored else value
-        self.kind.serialize(value, PROTOCOL_VERSION)  # This checks the range.
+        value = self.to_stored(value) if self.to_stored else value
+        if self._is_checked:
+            self.kind.serialize(value, PROTOCOL_VERSION)
         return value
 
 
@@ -267,6 +246,7 @@ class _Elements(Codec):
         self._element = element
         self._make = make
         self._is_set = make in (set, frozenset)
+        self.nested = element.nested
 
     def decode(self, value: Any) -> Any:
         return self._make(map(self._element.decode, value))
@@ -282,6 +262,12 @@ class _Elements(Codec):
     def key_form(self, key: Any) -> Hashable:
         return self._element.form(key, is_key=True)
 
+    def omitted(self, value: Any) -> str | None:
+        return _first(map(self._element.omitted, value or ()))
+
+    def clears(self, old: Any, new: Any) -> str | None:
+        return self.omitted(_replaced(self._element.kind, old, new))
+
 
 class _Map(Codec):
     def __init__(self, kind: Any, key_hint: Any, item_hint: Any, *, is_hashed: bool) -> None:
@@ -289,6 +275,7 @@ class _Map(Codec):
         self._key = codec(kind.subtypes[0], key_hint, True)
         self._item = codec(kind.subtypes[1], item_hint, is_hashed)
         self._make = _FrozenMap if is_hashed else dict
+        self.nested = self._key.nested + self._item.nested
 
     def decode(self, value: Any) -> Any:
         return self._make((self._key.decode(k), self._item.decode(v)) for k, v in value.items())
@@ -306,6 +293,17 @@ class _Map(Codec):
     def key_form(self, key: Any) -> Hashable:
         return self._key.form(key, is_key=True)
 
+    def omitted(self, value: Any) -> str | None:
+        pairs = (value or {}).items()
+        return _first(self._key.omitted(key) or self._item.omitted(item) for key, item in pairs)
+
+    def clears(self, old: Any, new: Any) -> str | None:
+        if not (old and new):
+            return None
+        renamed = {key: old[key] for key in _replaced(self._key.kind, old, new)}
+        kept = (self._item.clears(item, new.get(key)) for key, item in old.items())
+        return self.omitted(renamed) or _first(kept)
+
 
 class _Record(Codec):
     """A user-defined value or a tuple. `parts` has the fields by their position."""
@@ -314,6 +312,9 @@ class _Record(Codec):
         super().__init__(kind)
         self._parts = parts
         self._shape = shape
+        self.is_partial = len(parts) < len(kind.subtypes)
+        self.nested = [it for part in parts.values() for it in part.inner.nested]
+        self.nested += [self] if shape else []
 
     def decode(self, value: Any) -> Any:
         values = self._values(value)
@@ -324,6 +325,7 @@ class _Record(Codec):
 
     def encode(self, value: Any, old: Any = None) -> Any:
         if self._shape:
+            _require(value, self._shape.cls, _name(self._shape.cls))
             self._shape.check(value)
         else:
             _require(value, tuple, "tuple")
@@ -339,6 +341,30 @@ class _Record(Codec):
             else:
                 values[at] = part.rewrite(get(before, part.name), after, values[at])
         return _Padded(values)
+
+    def omitted(self, value: Any) -> str | None:
+        for at, it in enumerate(self._values(value)):
+            if it is not None:
+                part = self._parts.get(at)
+                if name := part.inner.omitted(it) if part else self._describe(value, at):
+                    return name
+        return None
+
+    def clears(self, old: Any, new: Any) -> str | None:
+        if old is None or new is None:
+            return None
+        for at, (before, after) in enumerate(zip_longest(self._values(old), self._values(new))):
+            if part := self._parts.get(at):
+                if name := part.inner.clears(before, after):
+                    return name
+            elif before is not None and after is None:
+                return self._describe(old, at)
+        return None
+
+    def _describe(self, value: Any, at: int) -> str:
+        # After `ALTER TYPE`, only the value has the names of the new fields.
+        names = [*self.kind.fieldnames, *getattr(value, "_fields", ())[len(self.kind.subtypes) :]]
+        return f"{self.kind.typename}.{names[at] if at < len(names) else at}"
 
     def _values(self, value: Any) -> list[Any]:
         # After `ALTER TYPE`, a value has more fields than `kind`.
@@ -357,10 +383,11 @@ def _user_type(kind: Any, shape: Class, is_hashed: bool) -> Codec:
     if is_hashed and shape.cls.__hash__ is None:
         raise TypeError(f"{_name(shape.cls)} must be frozen to be in a set or a key")
     parts = {}
-    for name, (hint, default) in shape.members.items():
-        if name not in kind.fieldnames:
-            raise TypeError(f"the type {kind.typename} has no field {name!r}")
-        at = kind.fieldnames.index(name)
+    for name, stored_name in shape.columns(kind.fieldnames).items():
+        if stored_name not in kind.fieldnames:
+            raise TypeError(f"the type {kind.typename} has no field {stored_name!r}")
+        at = kind.fieldnames.index(stored_name)
+        hint, default, _ = shape.members[name]
         parts[at] = Field(name, codec(kind.subtypes[at], hint, is_hashed), hint, default)
     return _Record(kind, parts, shape)
 
@@ -383,12 +410,19 @@ def _encode_elements(element: Codec, values: abc.Iterable[Any], old: Any) -> lis
     found = [origins.get(serialized(element.kind, it)) for it in encoded]
     for at, candidates in enumerate(found):
         encoded[at] = candidates.pop() if candidates else encoded[at]
-    # Nothing says which old element an edited one has come from.
-    dropped = (it for rest in origins.values() for it in rest)
-    exact = (same(element.kind, it, element.encode(element.decode(it))) for it in dropped)
-    if None in found and not all(exact):
-        log.warning("an edited %s keeps only what its class holds", element.kind.typename)
     return encoded
+
+
+def _replaced(kind: Any, old: Any, new: Any) -> list[Any]:
+    """Returns the removed elements, if others were added, which may be their edited forms."""
+    before = Counter(serialized(kind, it) for it in old or ())
+    after = Counter(serialized(kind, it) for it in new or ())
+    removed = before - after
+    return [it for it in old or () if serialized(kind, it) in removed] if after - before else []
+
+
+def _first(names: abc.Iterable[str | None]) -> str | None:
+    return next(filter(None, names), None)
 
 
 def _options(hint: Any) -> list[Any]:
@@ -422,48 +456,21 @@ def _require(value: Any, accepted: Any, wanted: str) -> None:
         raise TypeError(f"expected {wanted}, not {type(value).__name__}")
 
 
-def _naive_utc(value: datetime) -> datetime:
-    if value.utcoffset() is None:
-        raise ValueError("a naive datetime has no time zone: use datetime.now(timezone.utc)")
-    value = value.astimezone(timezone.utc)
-    return value.replace(microsecond=value.microsecond // 1000 * 1000, tzinfo=None)
+def _date(value: Any) -> date:
+    if isinstance(value, date):
+        return value
+    raise ValueError(f"{value!r} is outside the years 1 to 9999")
 
 
-def _stored_date(value: date) -> Any:
-    if isinstance(value, datetime):
-        raise TypeError("expected date, not datetime")
-    return Date(value)
-
-
-def _stored_time(value: time) -> Any:
-    if value.tzinfo is not None:
-        raise ValueError("a time cannot store its time zone")
-    return Time(value)
-
-
-def _duration(value: timedelta) -> Any:
-    # All parts of a duration have one sign.
-    sign = -1 if value < timedelta() else 1
-    days, rest = divmod(abs(value), timedelta(days=1))
-    return Duration(0, sign * days, sign * (rest // timedelta(microseconds=1)) * 1000)
-
-
-def _timedelta(value: Any) -> timedelta:
-    if value.months:
-        raise ValueError("a timedelta cannot hold a duration with months")
-    sign = -1 if value.nanoseconds < 0 else 1
-    return timedelta(days=value.days, microseconds=sign * (abs(value.nanoseconds) // 1000))
-
-
-# The functions to and from the stored form.
+# The functions to and from the values of a `Row`.
 _CONVERSIONS: dict[str, tuple[Any, Any]] = {
     "blob": (bytes, None),
-    "date": (_stored_date, Date.date),
+    "date": (_scalars.stored_date, _date),
     "decimal": (Decimal, None),
     "double": (float, None),
-    "duration": (_duration, _timedelta),
-    "float": (float, None),
+    "duration": (_scalars.stored_duration, _scalars.read_duration),
+    "float": (_scalars.stored_float, None),
     "inet": (lambda value: str(ip_address(value)), None),
-    "time": (_stored_time, Time.time),
-    "timestamp": (_naive_utc, lambda value: value.replace(tzinfo=timezone.utc)),
+    "time": (_scalars.stored_time, None),
+    "timestamp": (_scalars.stored_timestamp, None),
 }

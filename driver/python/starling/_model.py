@@ -3,22 +3,27 @@
 Reads, merges and writes work on rows. A model converts them at the table's methods.
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection, Iterable
 from contextlib import suppress
 from typing import Any
 
-from ._codecs import INVALID_VALUE, Class, Codec, Counted, Field, codec
+from ._classes import Class
+from ._codecs import INVALID_VALUE, Codec, Counted, Field, codec
 from ._errors import InvalidRow
 from ._requests import log
 from ._schema import Schema, quote
 from ._serialized import EditedMap, EditedSet, has_plain_keys, interner
-from ._values import CausalSet, Row, Rule, merge, newest, union
+from ._values import CausalSet, Row, Rule, T, merge, newest, union
 
 Editor = Callable[[Any], object]
 
 
 class Model:
     """The model of an untyped table, which converts nothing."""
+
+    def by_column(self, arguments: dict[str, T]) -> dict[str, T]:
+        """Replaces the names of fields in keyword arguments with those of their columns."""
+        return arguments
 
     def encode(self, values: dict[str, Any]) -> dict[str, Any]:
         """Converts the application's values of these columns."""
@@ -30,6 +35,11 @@ class Model:
     def decode_written(self, row: Row, columns: Iterable[str]) -> Any:
         """Decodes a row before these columns of it are written."""
         return row
+
+    def refuse_clearing(
+        self, versions: list[Row], old: Row, new: Row, assigned: Collection[str]
+    ) -> None:
+        """Refuses a write that loses a field which a nested class omits. `old` is the merge."""
 
     def decode_key(self, key: Iterable[Any]) -> tuple[Any, ...]:
         """Converts the first columns of a primary key."""
@@ -44,22 +54,24 @@ class Model:
 
 
 class ClassModel(Model):
-    """Maps the fields of a class to the columns with their names."""
+    """Maps the fields of a class to their columns."""
 
     def __init__(self, schema: Schema, cls: Any, rules: dict[str, Rule]) -> None:
         self._schema = schema
-        self._rules = rules
         self._class = Class(cls)
+        self._columns = self._class.columns(schema.types)
+        self._rules = self.by_column(rules)
         self.cls = cls
         self.fields: dict[str, Field] = {}
-        for name, (hint, default) in self._class.members.items():
-            if name not in schema.types:
+        """The field of each column that the class has."""
+        for name, column in self._columns.items():
+            if column not in schema.types:
                 kind = "static" if schema.is_static else "regular"
-                raise ValueError(
-                    f"{cls.__name__}.{name} is no key column and no {kind} column of {schema.name}"
-                )
+                named = f"{cls.__name__}.{name}" + f" ({quote(column)})" * (column != name)
+                raise ValueError(f"{named} is no key column and no {kind} column of {schema.name}")
+            hint, default, _ = self._class.members[name]
             try:
-                self.fields[name] = Field(name, self._codec(name, hint), hint, default)
+                self.fields[column] = Field(name, self._codec(column, hint), hint, default)
             except TypeError as error:
                 message = f"{cls.__name__}.{name} cannot be a column of {schema.name}: {error}"
                 raise TypeError(message) from None
@@ -76,14 +88,31 @@ class ClassModel(Model):
             for name, field in self.fields.items()
             if field.default is None and schema.empty(name) is not None
         ]
+        self._nesting = {c: it.inner for c, it in self.fields.items() if it.inner.nested}
+
+    @property
+    def omits_nested_fields(self) -> bool:
+        """Whether a write without a read could clear a field, by the types of the last read."""
+        return any(it.omits_fields(self._schema.kinds[c]) for c, it in self._nesting.items())
 
     def columns(self, item: Any) -> dict[str, Any]:
         """Converts all fields of an object, except the counters that have not counted."""
-        if not isinstance(item, self.cls):
-            raise TypeError(f"expected {self.cls.__name__}, not {type(item).__name__}")
         self._class.check(item)
-        values = {name: getattr(item, name) for name in self.fields}
-        return self.encode({c: it for c, it in values.items() if it or c not in self._counters})
+        values = {}
+        try:
+            for column, field in self.fields.items():
+                value = getattr(item, field.name)
+                if column not in self._counters or value:
+                    values[column] = (field if value is None else field.inner).encode(value)
+        except INVALID_VALUE as error:
+            raise _invalid_value(column, error) from error
+        return values
+
+    def by_column(self, arguments: dict[str, T]) -> dict[str, T]:
+        result = {self._columns.get(name, name): value for name, value in arguments.items()}
+        if len(result) < len(arguments):
+            raise ValueError(f"two of {', '.join(arguments)} name the same column")
+        return result
 
     def encode(self, values: dict[str, Any]) -> dict[str, Any]:
         return {column: self._encode(column, value) for column, value in values.items()}
@@ -112,10 +141,29 @@ class ClassModel(Model):
         for name in columns:
             if (field := self.fields.get(name)) and row[name]:
                 written = field.inner.decode(row[name])
-                read = getattr(item, name)
+                read = getattr(item, field.name)
                 if read != written and field.form(read) != field.form(written):
                     log.warning("%s changes the written %r when it reads it", self.cls, name)
         return item
+
+    def refuse_clearing(
+        self, versions: list[Row], old: Row, new: Row, assigned: Collection[str]
+    ) -> None:
+        for column, inner in self._nesting.items():
+            merged, written = vars(old).get(column), vars(new).get(column)
+            values = [vars(version).get(column) for version in versions]
+            if column in assigned:
+                steps = [(value, written) for value in values]
+            else:
+                steps = [(merged, written)]
+                if not any(value is merged for value in values):  # A rule has built it.
+                    steps += [(value, merged) for value in values]
+            for before, after in steps:
+                if name := inner.clears(before, after):
+                    raise ValueError(
+                        f"writing {quote(column)} would clear the stored field {name}: add it to "
+                        "the nested class, or remove the old value first"
+                    )
 
     def decode_key(self, key: Iterable[Any]) -> tuple[Any, ...]:
         parts = []
@@ -136,7 +184,7 @@ class ClassModel(Model):
                 raise TypeError("the function must change the object in place")
             self._class.check(item)
             for name, field in self.fields.items():
-                value = getattr(item, name)
+                value = getattr(item, field.name)
                 old = vars(row).get(name)
                 if field.form(value) != before[name]:
                     row[name] = self._encode(name, value, old)
@@ -163,7 +211,8 @@ class ClassModel(Model):
 
     def _codec(self, column: str, hint: Any) -> Codec:
         kind = self._schema.kinds[column]
-        return Counted(kind, hint) if self._rules.get(column) is CausalSet else codec(kind, hint)
+        is_counted = self._rules.get(column) is CausalSet and kind.typename == "map"
+        return Counted(kind, hint) if is_counted else codec(kind, hint)
 
     def _field(self, column: str) -> Field:
         """Returns a field, also for a column that the class omits."""
@@ -176,20 +225,19 @@ class ClassModel(Model):
         try:
             return self._field(column).encode(value, old)
         except INVALID_VALUE as error:
-            kind = TypeError if isinstance(error, TypeError) else ValueError
-            raise kind(f"invalid value for the column {quote(column)}: {error}") from error
+            raise _invalid_value(column, error) from error
 
     def _track(self, item: Any, name: str) -> Any:
         """Makes a set record additions. It also finds a key that storing has rounded."""
-        value = getattr(item, name)
         field = self.fields[name]
+        value = getattr(item, field.name)
         if type(value) is set:
             value = EditedSet(value, interner(field.inner.key_form))
         elif type(value) is dict and not has_plain_keys(field.kind):
             value = EditedMap(value, interner(field.inner.key_form))
         else:
             return value
-        object.__setattr__(item, name, value)  # pydantic's assignment could copy it.
+        object.__setattr__(item, field.name, value)  # pydantic's assignment could copy it.
         return value
 
     def _without_defaults(self, name: str, value: Any) -> Any:
@@ -207,6 +255,11 @@ class ClassModel(Model):
         place = f" in the column {quote(column)}" if column else ""
         message = f"the row {key!r} of {self._schema.name} is no {self.cls.__name__}{place}"
         return InvalidRow(f"{message}: {cause}", key)
+
+
+def _invalid_value(column: str, error: Exception) -> Exception:
+    kind = TypeError if isinstance(error, TypeError) else ValueError
+    return kind(f"invalid value for the column {quote(column)}: {error}")
 
 
 def _added_again(elements: Any, added: Any, old: Any) -> Any:

@@ -1,7 +1,7 @@
 """Compares values as the nodes store them, also inside the collections that an edit gets.
 
-Python's equality is not CQL's. A set that was read does not contain the `datetime.date` or the
-32-bit `0.1` that was written, and instances of a registered class never equal each other.
+Python's equality is not CQL's. A set that was read does not contain the microseconds or the 64-bit
+float that were written, and instances of a registered class never equal each other.
 
 A `kind` is cassandra-driver's class for a CQL type.
 """
@@ -15,11 +15,18 @@ from typing import Any
 
 from cassandra import cqltypes
 
+from ._scalars import TimeZoneError, milliseconds, stored_time
 from ._values import CausalSet, stored
 
 PROTOCOL_VERSION = 4
 TEXTS = "ascii", "text", "varchar"
 INTEGERS = "tinyint", "smallint", "int", "bigint", "varint"
+TO_DRIVER: dict[Any, Callable[[Any], Any]] = {
+    cqltypes.DateType: milliseconds,
+    cqltypes.TimestampType: milliseconds,
+    cqltypes.TimeType: stored_time,
+}
+"""What a value passes through before cassandra-driver serializes it."""
 
 
 def serialized(kind: Any, value: Any, is_key: bool = False) -> Hashable:
@@ -31,6 +38,8 @@ def serialized(kind: Any, value: Any, is_key: bool = False) -> Hashable:
         if not kind.subtypes or isinstance(value, str):
             if is_key and kind is cqltypes.DecimalType:  # 1.0 and 1.00 are the same key.
                 return Decimal(value)
+            if convert := TO_DRIVER.get(kind):
+                value = convert(value)
             return bytes(kind.serialize(value, PROTOCOL_VERSION))
         if issubclass(kind, cqltypes.TupleType):
             parts = zip(kind.subtypes, fields(kind, value), strict=True)
@@ -43,6 +52,8 @@ def serialized(kind: Any, value: Any, is_key: bool = False) -> Hashable:
             )
         elements = (serialized(kind.subtypes[0], element, is_key) for element in value)
         return frozenset(elements) if issubclass(kind, cqltypes.SetType) else tuple(elements)
+    except TimeZoneError:  # Or else removing a naive datetime from a set would do nothing.
+        raise
     except (ArithmeticError, AttributeError, LookupError, TypeError, ValueError, struct.error):
         # It differs from all valid values. Binding it will name the error.
         return repr(value)
@@ -99,6 +110,10 @@ def plain(value: Any) -> Any:
 def has_plain_keys(kind: Any) -> bool:
     """Whether Python compares the keys of this map type as the nodes do."""
     return kind.subtypes[0].typename in (*TEXTS, *INTEGERS)
+
+
+def is_float_vector(kind: Any) -> bool:
+    return getattr(kind, "subtype", None) is cqltypes.FloatType
 
 
 def interner(form: Callable[[Any], Hashable]) -> Callable[[Any], Any]:

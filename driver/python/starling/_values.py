@@ -1,11 +1,8 @@
 """Rows, and the rules that merge the values of siblings. This module does no I/O."""
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, MutableSet
-from datetime import datetime, timedelta
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any, TypeVar
-
-from cassandra.util import SortedSet
 
 T = TypeVar("T")
 
@@ -15,11 +12,11 @@ Rule = Callable[[list[Any]], Any]
 """Merges a column's non-null values. Their order and duplicates must not affect the result."""
 
 
-@Mapping.register
 class Row(SimpleNamespace):
     """The columns of a row, as `row.name` or `row["name"]`. `vars(row)` is their dictionary.
 
-    A row is a mapping, but a column named `items`, `keys`, `values` or `get` hides that method.
+    It has the methods `items`, `keys`, `values` and `get`, unless a column has that name. It is no
+    `Mapping`, because pydantic would copy all its columns into a model that names only some.
     """
 
     def __getattr__(self, name: str) -> Any:
@@ -121,24 +118,6 @@ def merge(rule: Rule, values: list[Any]) -> Any:
     if rule is CausalSet:
         return CausalSet.from_counts(*(value.counts for value in values))
     return rule([value for value in values if value is not None or rule is newest])
-
-
-def decoded(value: Any, is_hashed: bool = False) -> Any:
-    """Converts collections to Python's own, and to hashable ones in sets and the keys of maps."""
-    if isinstance(value, datetime):
-        # cassandra-driver decodes through a float, so a far date would lose 1 ms in each write.
-        return value + timedelta(microseconds=round(value.microsecond, -3) - value.microsecond)
-    if isinstance(value, Mapping):
-        # The driver's map finds a key by serializing it again, which fails for such a date.
-        pairs = getattr(value, "_items", None) or value.items()
-        items = {decoded(key, True): decoded(item, is_hashed) for key, item in pairs}
-        return _FrozenMap(items) if is_hashed else items
-    if isinstance(value, SortedSet):
-        return (frozenset if is_hashed else set)(decoded(item, True) for item in value)
-    if isinstance(value, list | tuple):
-        make = getattr(value, "_make", tuple if is_hashed else type(value))
-        return make(decoded(item, is_hashed) for item in value)
-    return value
 
 
 def stored(value: Any) -> Any:
