@@ -24,6 +24,7 @@ from cassandra.query import SimpleStatement
 
 from ._calls import Call, sleep
 from ._connection import Connection
+from ._conversion import bindable, decoded_rows
 from ._errors import (
     Error,
     InvalidContext,
@@ -34,7 +35,6 @@ from ._errors import (
     Unavailable,
 )
 from ._history import History
-from ._values import decoded
 
 log = logging.getLogger("starling")
 
@@ -241,7 +241,7 @@ class Client:
             if vars(statement.prepared_statement).setdefault("first_types", types) != types:
                 self.connection.prepare.cache_clear()
         rows = (row.values() if isinstance(row, Mapping) else row for row in result.current_rows)
-        return Result(result.column_names, [decoded((*row,)) for row in rows], result.paging_state)
+        return Result(result.column_names, decoded_rows(request.kinds, rows), result.paging_state)
 
     def statement(self, request: Request) -> Any:
         """Prepares a request if necessary, and binds its values."""
@@ -280,7 +280,7 @@ class Client:
         if len(request.values) != len(prepared.column_metadata):
             raise ValueError(f"{request.cql} takes {len(prepared.column_metadata)} values")
         try:
-            return prepared.bind(request.values)
+            return prepared.bind(bindable(prepared.column_metadata, request.values))
         except AttributeError as cause:
             raise TypeError(f"a value has the wrong type for {request.cql}: {cause}") from cause
 
