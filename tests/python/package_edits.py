@@ -257,7 +257,7 @@ class Edits(unittest.TestCase):
         for write in view.put, view.delete:
             self.assertRaisesRegex(ValueError, "is a view", write, (2, 1))
 
-    def test_a_row_is_a_mapping_whose_columns_hide_its_methods(self):
+    def test_the_columns_of_a_row_hide_its_methods(self):
         row = db.table(create()).change("a", lambda cart: cart.tags.add("x"))
         self.assertEqual((dict(row), row.items, type(row.tags)), (vars(row), {}, set))
         self.assertEqual(pickle.loads(pickle.dumps(row)), row)

@@ -213,8 +213,7 @@ class Typed(unittest.TestCase):
         table.change(1, edit)
         wanted = (2, None, 9), [(3, "unnamed", None), old], {1: (2, None, 9)}, None
         self.assertEqual(cells(name, "one, many, at, all"), [wanted])
-        with self.assertLogs("starling"):
-            table.change(1, assign(many=[spot(4)]))
+        self.assertRaisesRegex(ValueError, "spot.z", table.change, 1, assign(many=[spot(4)]))
 
     def test_a_pydantic_model_is_validated_before_a_write(self):
         class Model(pydantic.BaseModel, validate_assignment=True):

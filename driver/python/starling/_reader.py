@@ -72,13 +72,13 @@ class Reader:
         self, client: Client, name: str, cls: Any, rules: dict[str, Rule], is_static: bool = False
     ) -> None:
         self.client = client
-        self.rules = rules
         self.skips_invalid = False
         self._name = parse_name(name, client.connection.keyspace)
         self._loaded = _LoadedSchema(Schema.load(client, self._name, is_static), time.monotonic())
-        for column, rule in rules.items():
-            self._check(column, rule)
         self.model = Model() if cls is None else ClassModel(self.schema, cls, rules)
+        self.rules = self.model.by_column(rules)
+        for column, rule in self.rules.items():
+            self._check(column, rule)
 
     @property
     def schema(self) -> Schema:

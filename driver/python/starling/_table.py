@@ -117,6 +117,7 @@ class BaseTable(Generic[R]):
     def find(self, /, **equal: Any) -> Iterator[R]:
         """Yields the merged rows with these values in key columns or indexed columns."""
         self._refuse_causal("find()")
+        equal = self._reader.model.by_column(equal)
         yield from self._reader.readable(self._reader.find(self._reader.model.encode(equal)))
 
     def range(
@@ -198,7 +199,9 @@ class BaseTable(Generic[R]):
         context = self._take_context(columns)
         if not columns:
             raise ValueError("update() needs a column and a value, such as name='Ada'")
-        return self._assign("update", self._bind(key), self._reader.model.encode(columns), context)
+        model = self._reader.model
+        values = model.encode(model.by_column(columns))
+        return self._assign("update", self._bind(key), values, context)
 
     def delete(self, key: Any, *, context: str | None = None) -> None:
         """Deletes what a strict read finds, or what `context` covers. Concurrent writes stay."""
@@ -221,6 +224,7 @@ class BaseTable(Generic[R]):
         if not amounts:
             raise ValueError("increment() needs a counter and an amount, such as n=1")
         self._refuse_causal("increment()")
+        amounts = self._reader.model.by_column(amounts)
         schema = self._reader.schema
         key = self._bind(key)
         select = f"SELECT idempotency_key() FROM {schema.name} {where(schema.partition_key)}"
@@ -252,7 +256,8 @@ class BaseTable(Generic[R]):
         return (typed_page(page) for page in pages) if self._is_typed else pages
 
     def _take_context(self, columns: dict[str, Any]) -> Any:
-        return None if "context" in self._reader.schema.types else columns.pop("context", None)
+        [column] = self._reader.model.by_column({"context": None})
+        return None if column in self._reader.schema.types else columns.pop("context", None)
 
     def _assign(
         self, method: str, key: dict[str, Any], columns: dict[str, Any], context: str | None = None
@@ -305,6 +310,7 @@ class BaseTable(Generic[R]):
                 raise
             if options.inserts and context is None and seen.schema.mode == "siblings":
                 self._refuse_other_values(seen, edit, method, assigned)
+            reader.model.refuse_clearing(seen.versions, old, edit.row, assigned)
             store(reader, key, seen, history, edit, options)
             return result
 
