@@ -124,14 +124,49 @@ def all_columns():
 
 
 class Types(unittest.TestCase):
-    def test_edits_equal_plain_cql_and_other_values_keep_their_bytes(self):
+    @classmethod
+    def setUpClass(cls):
         db.execute("CREATE TYPE IF NOT EXISTS visit (day date, score float)")
         db.execute("CREATE TYPE IF NOT EXISTS registered (day date)")
         db.session.cluster.register_user_type("app", "registered", Registered)
+
+    def test_edits_equal_plain_cql_and_other_values_keep_their_bytes(self):
         with connect() as raw:
             raw.session.client_protocol_handler = RawProtocol
             for mode in MODES:
                 self.check(mode, raw.session)
+
+    def test_a_renewal_keeps_the_bytes_of_every_type(self):
+        with connect() as raw:
+            raw.session.client_protocol_handler = RawProtocol
+            for mode in MODES:
+                self.check_renewal(mode, raw.session)
+
+    def check_renewal(self, mode, raw):
+        chance = random.Random(f"{SEED} {mode}")
+        kinds = [it for it in all_columns() if mode != "lww" or not it[0].startswith("list<")]
+        columns = {f"c{at}": column for at, column in enumerate(kinds)}
+        types = ", ".join(f"{column} {kind}" for column, (kind, _) in columns.items())
+        name = create(f"k int PRIMARY KEY, {types}", mode)
+        table = db.table(name)
+        table.using(ttl=500).put(1)
+        expiries = ", ".join(f"expiry({column}) AS {column}" for column in columns)
+        for ttl in 1000, 2000, 3000:
+            edits = [
+                draw(chance, column, kind.partition("<")[0], values)[0]
+                for column, (kind, values) in columns.items()
+            ]
+            table.change(1, lambda row, edits=edits: [edit(row) for edit in edits])
+            before = raw.execute(f"SELECT * FROM {name}", timeout=30).one()
+            table.change(1, lambda _: None, ttl=ttl)
+            after = raw.execute(f"SELECT * FROM {name}", timeout=30).one()
+            for column in columns:
+                case = SEED, mode, ttl, columns[column]
+                self.assertEqual(getattr(after, column), getattr(before, column), case)
+            [row] = db.execute(f"SELECT expiry() AS whole, {expiries} FROM {name}")
+            self.assertEqual(set(row.values()) - {None}, {row.whole}, mode)
+            left = row.whole - datetime.now(timezone.utc)
+            self.assertGreater(left.total_seconds(), ttl - 400, mode)
 
     def check(self, mode, raw):
         chance = random.Random(f"{SEED} {mode}")

@@ -1,5 +1,6 @@
 """Reads the rows of a table with all their siblings, and merges these by the table's rules."""
 
+import json
 import math
 import re
 import time
@@ -7,6 +8,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from copy import copy
 from dataclasses import dataclass
+from enum import Enum, auto
 from itertools import chain, groupby, islice, zip_longest
 from typing import Any, NamedTuple
 
@@ -29,8 +31,20 @@ SCHEMA_AGE_MAX_S = 10
 
 _STAND_INS = re.compile(r"\d+ replicas?, \d+ stand-in")
 # How to select the extras that are not a plain call of a function.
-_SELECTORS = {"expiry": "to_unix_timestamp(expiry())", "now": "to_unix_timestamp(now())"}
+_SELECTORS = {
+    "expiry": "to_unix_timestamp(expiry())",
+    "now": "to_unix_timestamp(now())",
+    "writetime": "to_json(writetime({}))",  # cassandra-driver cannot decode a list with nulls.
+}
 _COLUMN_TYPES: dict[Rule, str] = {CausalSet: "map<T, int>", union: "set<T>"}
+
+
+class Purpose(Enum):
+    """A write needs the row's expiry and latest write time, and a renewal that of each cell."""
+
+    READ = auto()
+    WRITE = auto()
+    RENEWAL = auto()
 
 
 class StoredRow(NamedTuple):
@@ -40,8 +54,10 @@ class StoredRow(NamedTuple):
     versions: list[Row]
     context: bytes | None = None
     is_partial: bool = False
-    write_times: Mapping[str, list[int | None]] = {}
-    """The timestamps of each column's cells, in a last-write-wins table."""
+    latest_write_time: int = 0
+    """The latest timestamp of any value, in a last-write-wins table."""
+    write_times: Mapping[str, Any] = {}
+    """The timestamp of each such value, or a list of those of its parts."""
     expiries_ms: Sequence[float] = ()
     """When each sibling expires, which is `math.inf` for a permanent one."""
     now_ms: int = 0
@@ -52,11 +68,6 @@ class StoredRow(NamedTuple):
     """The node that has responded, and so is the least likely to stall the next request."""
     is_sloppy: bool = False
     """Whether it may be incomplete, because it needed a lower level or stand-ins."""
-
-    @property
-    def latest_write_time(self) -> int:
-        times = (it for cells in self.write_times.values() for it in cells if it is not None)
-        return max(times, default=0)
 
 
 @dataclass
@@ -132,20 +143,20 @@ class Reader:
         clauses: str = "",
         values: Sequence[Any] = (),
         page_rows: int = PAGE_ROWS,
-        for_write: bool = False,
+        purpose: Purpose = Purpose.READ,
     ) -> Iterator[StoredRow]:
         """Reads the matching rows. If there is none, it yields one without versions.
 
         `clauses` continue the statement after its equalities, and `values` are theirs.
-        `for_write` adds the write times, the expiries and the coordinator's time.
         """
         schema = self.schema
         extras = self._extras(schema, is_by_key=equal.keys() == set(schema.key))
-        if for_write:
-            extras += [("writetime", c) for c in schema.writable if schema.mode == "lww"]
+        if purpose != Purpose.READ:
+            write_time = "writetime" if purpose == Purpose.RENEWAL else "max_writetime"
+            extras += [(write_time, c) for c in schema.writable if schema.mode == "lww"]
             extras += [("now", ""), ("expiry", "")]
         calls = (
-            _SELECTORS.get(function) or f"{function}({column and quote(column)})"
+            _SELECTORS.get(function, function + "({})").format(column and quote(column))
             for function, column in extras
         )
         selectors = "DISTINCT " * schema.is_static + ", ".join([quoted(schema.types), *calls])
@@ -165,7 +176,7 @@ class Reader:
             self.reload(request.coordinator)
         if self.schema != schema:
             yield from self.select(
-                equal, retry_for, since, waits_for_nodes, clauses, values, page_rows, for_write
+                equal, retry_for, since, waits_for_nodes, clauses, values, page_rows, purpose
             )
             return
         schema.kinds.update(zip(schema.types, request.kinds, strict=False))
@@ -284,9 +295,9 @@ class Reader:
     def _stored_row(
         self, schema: Schema, siblings: list[tuple[Any, ...]], extras: dict[tuple[str, str], Any]
     ) -> StoredRow:
-        hidden, times = (
+        hidden, latest_times, texts = (
             {column: it for (function, column), it in extras.items() if it and function == wanted}
-            for wanted in ("conflicts", "writetime")
+            for wanted in ("conflicts", "max_writetime", "writetime")
         )
         context = extras.get(("context", ""))
         count = extras.get(("sibling_count", ""), 1)
@@ -308,8 +319,12 @@ class Reader:
         found = StoredRow(schema, versions, context, len(versions) < count)
         if ("now", "") not in extras:
             return found
+        times = {column: json.loads(text) for column, text in texts.items() if text != "null"}
+        for column, it in times.items():
+            latest_times[column] = max(filter(None, it), default=0) if type(it) is list else it
         return found._replace(
-            write_times={c: it if isinstance(it, list) else [it] for c, it in times.items()},
+            latest_write_time=max(latest_times.values(), default=0),
+            write_times=times,
             expiries_ms=[sibling[-1] or math.inf for sibling in siblings],
             now_ms=extras["now", ""],
             cells=siblings[0],

@@ -12,7 +12,7 @@ from ._edit import Assignments, Edit
 from ._errors import Error, NotApplied, OutcomeUnknown, Unavailable
 from ._history import RowHistory
 from ._order import sort_key
-from ._reader import Reader, StoredRow
+from ._reader import Purpose, Reader, StoredRow
 from ._requests import Attempts, Request
 from ._schema import quote, quoted, where
 from ._serialized import fields
@@ -87,7 +87,8 @@ def renew_conditionally(
 
 
 def _read(reader: Reader, key: dict[str, Any], history: RowHistory | None) -> StoredRow:
-    seen = reader.read(key, since=history.context if history else None, for_write=True)
+    since = history.context if history else None
+    seen = reader.read(key, since=since, purpose=Purpose.RENEWAL)
     if seen.is_sloppy and not seen.versions:
         raise Unavailable(f"too few replicas of {seen.schema.name} have responded")
     if history:
@@ -138,7 +139,7 @@ def _cells(seen: StoredRow, column: str, value: Any) -> Iterator[tuple[str, Any,
     """Yields the operations that write a value again, each with its operand and write time."""
     schema = seen.schema
     kind = schema.kinds[column]
-    times: list[Any] = seen.write_times[column]
+    times = seen.write_times[column]
     if schema.types[column].startswith("list<"):
         raise ValueError(
             f"ttl cannot renew the list {quote(column)} of {schema.name} without undoing "
@@ -158,4 +159,4 @@ def _cells(seen: StoredRow, column: str, value: Any) -> Iterator[tuple[str, Any,
         for time, group in groups.items():
             yield " += ?", dict(group) if is_map else group, time
     else:
-        yield " = ?", value, times[0]
+        yield " = ?", value, times

@@ -21,7 +21,7 @@ from ._errors import Error, InvalidContext, InvalidRow, NotApplied
 from ._history import History, RowHistory
 from ._model import ClassModel, Editor
 from ._ranges import read_range
-from ._reader import Reader, StoredRow
+from ._reader import Purpose, Reader, StoredRow
 from ._requests import Attempts, Request, is_invalid, is_unavailable, log
 from ._schema import quote, quoted, where
 from ._store import Options, incomplete, store
@@ -212,7 +212,7 @@ class BaseTable(Generic[R]):
         bound = self._bind(key)
         with self._turn(bound) as history:
             if context is None:
-                seen = self._read(bound, history, sloppy=False, may_be_sloppy=False, for_write=True)
+                seen = self._read(bound, history, False, may_be_sloppy=False, purpose=Purpose.WRITE)
                 Write(self._reader, bound, seen, history).delete()
             elif covered := self._parse(context):
                 Write(self._reader, bound, StoredRow(schema, [], covered), history).delete()
@@ -286,7 +286,8 @@ class BaseTable(Generic[R]):
         if self._ttl is not None and reader.schema.mode == "lww" and has_causal_set:
             raise ValueError("ttl with a CausalSet needs a siblings table or a merge table")
         with self._turn(key) as history:
-            read = partial(self._read, key, history, None, covered, create, for_write=True)
+            purpose = Purpose.WRITE if self._ttl is None or options.inserts else Purpose.RENEWAL
+            read = partial(self._read, key, history, None, covered, create, purpose)
             seen = read()
             while options.needs_schema(seen) and reader.reload(seen.coordinator) != seen.schema:
                 seen = read()
@@ -351,12 +352,12 @@ class BaseTable(Generic[R]):
         sloppy: bool | None = None,
         since: bytes | None = None,
         may_be_sloppy: bool = True,
-        for_write: bool = False,
+        purpose: Purpose = Purpose.READ,
     ) -> StoredRow:
-        read = partial(self._reader.read, key, for_write=for_write)
+        read = partial(self._reader.read, key, purpose=purpose)
         if self._is_sloppy if sloppy is None else sloppy:
             self._refuse_causal("sloppy")
-            return self._reader.read_sloppily(key, since=since, for_write=for_write)
+            return self._reader.read_sloppily(key, since=since, purpose=purpose)
         if history:
             try:
                 seen = read(since=history.context)
