@@ -169,7 +169,8 @@ class Cancellations(unittest.IsolatedAsyncioTestCase):
                 await asyncio.sleep(rng.uniform(0, 0.1))
                 if task.cancel():
                     fences.append(fence(self.db.session, key))
-                await asyncio.gather(task, return_exceptions=True)
+                with contextlib.suppress(asyncio.CancelledError, starling.OutcomeUnknown):
+                    await task
 
         await asyncio.gather(*(cancel_some() for _ in range(8)))
         await self.assert_idle()
@@ -208,7 +209,9 @@ class Cancellations(unittest.IsolatedAsyncioTestCase):
 
         task = asyncio.create_task(follow())
         await until(lambda: sum("CHANGES" not in cql for _, cql in self.proxy.requests) > 1)
-        started = [it for it in set(threading.enumerate()) - before if "ThreadPool" in it.name]
+        started = {it for it in threading.enumerate() if "ThreadPool" in it.name} - before
+        for session in db.session, self.db.session:
+            started -= session.cluster.executor._threads
         await cancel(task)
         self.assertTrue(started)
         await until(lambda: not any(it.is_alive() for it in started))
@@ -289,7 +292,8 @@ class Cancellations(unittest.IsolatedAsyncioTestCase):
             async with asyncio.timeout(0.3):
                 while True:
                     yield Item("<1>", 1)
-                    await asyncio.sleep(pause)
+                    if pause:
+                        await asyncio.sleep(pause)
 
         # It fires in the source, and then while the source waits for the writes.
         for pause, fault in (600, None), (0, UNAVAILABLE):
@@ -317,7 +321,7 @@ class Blocking(unittest.TestCase):
         previous = signal.signal(signal.SIGINT, signal.default_int_handler)
         self.addCleanup(signal.signal, signal.SIGINT, previous)
         for key, call in calls.items():
-            threading.Thread(target=interrupt, args=[key]).start()
+            threading.Thread(target=interrupt, args=[key], daemon=True).start()
             self.assertRaises(KeyboardInterrupt, call, Item(key, 1))
             for _ in range(10):
                 fence(other.session, key).result()

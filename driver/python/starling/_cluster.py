@@ -34,10 +34,10 @@ class Cluster(cassandra.cluster.Cluster):  # type: ignore[misc]
 
 
 class _Attempts:
-    """The sockets whose handshake has not ended, by the thread that waits for each."""
+    """The sockets and connections whose handshake has not ended, by the thread that waits for each."""
 
     def __init__(self) -> None:
-        self._sockets: dict[int, socket.socket] = {}
+        self._sockets: dict[int, tuple[socket.socket, Any]] = {}
         self._is_aborted = False
 
     def track(self, base: Any) -> Any:
@@ -62,7 +62,7 @@ class _Attempts:
                 return connection
 
             def _initiate_connection(self, address: Any) -> None:
-                attempts._sockets[threading.get_ident()] = self._socket
+                attempts._sockets[threading.get_ident()] = self._socket, self
                 if attempts._is_aborted:
                     raise ConnectionAbortedError
                 super()._initiate_connection(address)
@@ -71,10 +71,11 @@ class _Attempts:
 
     def abort(self) -> None:
         self._is_aborted = True
-        for opening in self._sockets.copy().values():
+        for opening, connection in self._sockets.copy().values():
             with suppress(OSError):
                 # The method of a TLS socket would drop the state that another thread is using.
                 socket.socket.shutdown(opening, socket.SHUT_RDWR)
+            connection.connected_event.set()
 
     def _check(self) -> None:
         # After an ordinary error, cassandra-driver would report the node as down.
