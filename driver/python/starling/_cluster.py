@@ -34,7 +34,7 @@ class Cluster(cassandra.cluster.Cluster):  # type: ignore[misc]
 
 
 class _Attempts:
-    """The sockets and connections whose handshake has not ended, by the thread that waits for each."""
+    """The connections that are being opened, with their sockets, by the thread that opens each."""
 
     def __init__(self) -> None:
         self._sockets: dict[int, tuple[socket.socket, Any]] = {}
