@@ -24,7 +24,7 @@ from ._values import CausalSet, Row
 
 WINDOW_OBJECTS = 10_000
 WINDOW_BYTES = 4 << 20
-WINDOW_AGE_S = 0.2
+WINDOW_AGE_S = 0.5
 
 BATCH_OBJECTS = 100
 BATCH_BYTES = 64 << 10
@@ -41,7 +41,7 @@ _SMALL_BYTES = 16
 class _Insert(NamedTuple):
     position: int
     size: int
-    values: list[Any]
+    values: tuple[Any, ...]
 
 
 def needs_no_read(reader: Reader) -> bool:
@@ -115,7 +115,7 @@ class _Inserts:
         for column, serialize in self._of_sized:
             if (value := columns[column]) is not None:
                 size += len(serialize(value, PROTOCOL_VERSION))
-        values = [*map(columns.get, self._columns), self._timestamp(columns), *self._ttl]
+        values = *map(columns.get, self._columns), self._timestamp(columns), *self._ttl
         return partition, _Insert(position, size + len(partition), values)
 
     def send(self, batch: list[_Insert]) -> None:
