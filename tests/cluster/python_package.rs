@@ -51,6 +51,56 @@ fn coroutines_work_beside_waiting_locks_and_followers() -> Result<()> {
 }
 
 #[test]
+fn an_expiring_row_stays_whole() -> Result<()> {
+    run_class("package_expiry.py", "Expiry")
+}
+
+#[test]
+fn each_kind_of_class_has_the_stored_values() -> Result<()> {
+    run_class_on(1, python::DRIVER_WITH_PYDANTIC, "package_classes.py", "Classes")
+}
+
+#[test]
+fn classes_work_with_the_oldest_pydantic() -> Result<()> {
+    run_class_on(1, python::DRIVER_WITH_OLDEST_PYDANTIC, "package_classes.py", "Classes")
+}
+
+#[test]
+fn sqlmodel_and_pandas_get_the_stored_values() -> Result<()> {
+    run_class_on(1, python::DRIVER_WITH_LIBRARIES, "package_classes.py", "Libraries")
+}
+
+#[test]
+fn a_cancelled_call_sends_nothing_more() -> Result<()> {
+    run_class("package_calls.py", "Cancellations")
+}
+
+#[test]
+fn a_cancelled_call_sends_nothing_more_through_scylla_driver() -> Result<()> {
+    run_class_on(1, python::SCYLLA_DRIVER, "package_calls.py", "Cancellations")
+}
+
+#[test]
+fn blocking_calls_end_in_time_and_survive_a_retyped_column() -> Result<()> {
+    run_class("package_calls.py", "Blocking")
+}
+
+#[test]
+fn blocking_calls_end_in_time_through_scylla_driver() -> Result<()> {
+    run_class_on(1, python::SCYLLA_DRIVER, "package_calls.py", "Blocking")
+}
+
+#[test]
+fn many_objects_are_written_in_batches() -> Result<()> {
+    run_class("package_bulk.py", "PutMany")
+}
+
+#[test]
+fn many_keys_and_partitions_are_read_in_order() -> Result<()> {
+    run_class("package_bulk.py", "Reads")
+}
+
+#[test]
 fn a_copy_follows_its_table() -> Result<()> {
     run_class("package.py", "Changes")
 }

@@ -101,25 +101,26 @@ class Rows(unittest.TestCase):
         name = create()
         carts = db.table(name, n=max)
         with self.assertNoLogs("starling"):
-            race(carts, "a", assign(note="old", n=5), assign(n=3))
+            race(carts, "a", assign(note="old", n=5), assign(note="new", n=3))
         for call in carts.get, lambda key: carts.change(key, self.fail):
             with self.assertRaisesRegex(starling.Conflict, 'differ in "note"') as caught:
                 call("a")
-            self.assertEqual([row.note for row in caught.exception.versions], [None, "old"])
+            self.assertEqual([row.note for row in caught.exception.versions], ["new", "old"])
         db.table(name, n=max, note=starling.newest).change("a", assign())
-        self.assertEqual([(row.note, row.n) for row in carts.versions("a")], [(None, 5)])
+        self.assertEqual([(row.note, row.n) for row in carts.versions("a")], [("new", 5)])
 
-    def test_a_row_that_change_has_created_exists_without_values(self):
-        carts = db.table(create())
-        carts.change("a", lambda c: c.tags.add("tea"))
-        emptied = carts.change("a", lambda c: c.tags.remove("tea"))
-        self.assertEqual(carts.get("a"), emptied)
+    def test_a_row_that_edits_have_created_ends_with_its_last_value(self):
+        for mode in MODES:
+            carts = db.table(create(mode=mode))
+            carts.change("a", lambda c: c.tags.add("tea"))
+            carts.change("a", lambda c: c.tags.remove("tea"))
+            self.assertIsNone(carts.get("a"))
 
-    def test_a_sibling_is_the_row_that_its_writer_saw(self):
+    def test_a_sibling_has_the_edit_and_the_newest_other_values(self):
         carts = db.table(create(), n=max, tags=starling.union)
         carts.change("a", assign(n=1))
         race(carts, "a", assign(n=2), assign(tags={"x"}))
-        self.assertEqual([(c.n, c.tags) for c in carts.versions("a")], [(1, {"x"}), (2, set())])
+        self.assertEqual([(c.n, c.tags) for c in carts.versions("a")], [(2, {"x"}), (2, set())])
 
     def test_find_merges_siblings_across_pages_and_filters(self):
         name = create("p int, c int, n int, tags set<int>, s int STATIC, PRIMARY KEY (p, c)")
@@ -250,7 +251,7 @@ class Rows(unittest.TestCase):
                 mock.patch("starling._requests.FORMING_S", 0.5),
                 self.assertRaisesRegex(starling.NotApplied, "can never be met") as caught,
             ):
-                table.change(1, assign(n=1), sloppy=sloppy)
+                table.using(sloppy=sloppy).update(1, n=1)
             self.assertNotIn("sloppy", str(caught.exception))
         self.assertIsNone(table.using(sloppy=True).get(1))
 

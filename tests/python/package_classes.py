@@ -209,7 +209,8 @@ class Classes(RoundTrip):
                     else:
                         self.assertRaisesRegex(*refusal, table.change, key, assign(**moved))
                     table.update(key, **{column: None})
-                    table.put(cls(key, **moved))
+                    context = table.read(key)[1] if mode == "siblings" else None
+                    table.put(cls(key, **moved), context=context)
                     table.put(cls(key, **moved))
                     self.assertEqual(untyped.get(key)[column], stored("Oak", None))
 

@@ -88,7 +88,7 @@ class Connections(unittest.TestCase):
         ):
             carts = moving.table(f"app.{create()}")
             for n in range(2):
-                carts.put("a", n=n)
+                carts.update("a", n=n)
                 address.disappear()
                 address = Address()
                 self.assertEqual(carts.get("a").n, n)

@@ -84,7 +84,8 @@ class Edits(unittest.TestCase):
         for mode, column in itertools.product(MODES, ["items", "tags"]):
             carts = db.table(create(mode=mode), items=CausalSet, tags=union)
             for method, value in ("add", "x"), ("update", ["x"]), ("__ior__", {"x"}):
-                carts.update("a", **{column: {"x"}})
+                carts.delete("a")
+                carts.put("a", **{column: {"x"}})
 
                 def add(cart, column=column, method=method, value=value):
                     getattr(cart[column], method)(value)
@@ -224,7 +225,8 @@ class Edits(unittest.TestCase):
 
     def test_put_and_update_take_any_column_name(self):
         for mode in MODES:
-            table = db.table(create("k int PRIMARY KEY, key int, ttl int, sloppy int", mode))
+            name = create("k int PRIMARY KEY, key int, ttl int, sloppy int", mode)
+            table = db.table(name, **({"key": max} if mode == "siblings" else {}))
             race(table, 1, assign(key=1), assign(key=2))
             table.put(1, ttl=3, context=table.read(1)[1] if mode == "siblings" else None)
             table.update(1, sloppy=4)

@@ -243,7 +243,7 @@ def use_numpy_and_pandas(db):
     db.execute("INSERT INTO app.docs (k, items) VALUES (?, ?)", numpy.array([1, 2]))
     docs = db.table("app.docs")
     check.assertEqual(docs.update(numpy.int32(1), e=numpy.ones(2, "f")), docs.get(1))
-    frame = pandas.DataFrame(docs.find())
+    frame = pandas.DataFrame(map(vars, docs.find()))
     check.assertEqual(frame.to_dict("records"), [{"k": 1, "items": 2, "e": [1, 1]}])
 
 

@@ -337,7 +337,7 @@ class Typed(unittest.TestCase):
                 self.assertEqual([*map(astuple, rows)], wanted[:limit], case)
 
     def test_put_many_is_lazy_and_ordered_and_a_limit_reads_one_page(self):
-        table = db.table(create(SLOT), Slot)
+        table = db.table(create(SLOT, "merge"), Slot)
         self.assertEqual(table.put_many(Slot(1, n // 2, n) for n in range(120)), 120)
         with requests() as sent:
             self.assertEqual([it.n for it in table.range(1, after=2, limit=3)], [7, 9, 11])

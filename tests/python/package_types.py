@@ -160,12 +160,12 @@ class Types(unittest.TestCase):
             before = raw.execute(f"SELECT * FROM {name}", timeout=30).one()
             table.change(1, lambda _: None, ttl=ttl)
             after = raw.execute(f"SELECT * FROM {name}", timeout=30).one()
-            for column in columns:
-                case = SEED, mode, ttl, columns[column]
+            for column, (kind, _) in columns.items():
+                case = SEED, mode, ttl, kind
                 self.assertEqual(getattr(after, column), getattr(before, column), case)
             [row] = db.execute(f"SELECT expiry() AS whole, {expiries} FROM {name}")
             self.assertEqual(set(row.values()) - {None}, {row.whole}, mode)
-            left = row.whole - datetime.now(timezone.utc)
+            left = row.whole - datetime.now(EAST)
             self.assertGreater(left.total_seconds(), ttl - 400, mode)
 
     def check(self, mode, raw):

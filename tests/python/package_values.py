@@ -212,7 +212,8 @@ class Values(unittest.TestCase):
         for _ in range(STEPS):
             wanted = {column: draw() for column, (*_, draw) in COLUMNS.items()}
             wanted |= {"k": key, "hits": 0}
-            self.compare(wanted, table.put(cls(**wanted)), table.get(key))
+            context = table.read(key)[1] if self.case[1] == "siblings" else None
+            self.compare(wanted, table.put(cls(**wanted), context=context), table.get(key))
 
             def change(item, wanted=wanted):
                 for column, (*_, draw) in COLUMNS.items():

@@ -18,7 +18,7 @@ from ._errors import InvalidStatement
 from ._model import ClassModel
 from ._reader import Reader
 from ._requests import Attempts, Request
-from ._schema import quote, quoted
+from ._schema import quoted
 from ._serialized import PROTOCOL_VERSION
 from ._values import CausalSet, Row
 
@@ -52,14 +52,14 @@ def needs_no_read(reader: Reader) -> bool:
     return is_plain and reader.schema.mode == "lww"
 
 
-def write_batches(reader: Reader, items: Iterable[Any], ttl: int | None) -> int:
-    """Returns the number of items."""
+def write_batches(reader: Reader, rows: Iterable[dict[str, Any]], ttl: int | None) -> int:
+    """Takes the columns of each object, and returns their number."""
     with writing() as writes:
         window = _Window(_Inserts(reader, ttl), writes)
         try:
             writes.run_beside(window.send_when_old)
-            for item in items:
-                window.add(item)
+            for columns in rows:
+                window.add(columns)
                 if writes.has_failed:
                     break
         except Exception:  # The earlier objects are written, unless the call is interrupted.
@@ -97,13 +97,9 @@ class _Inserts:
         using = "USING TIMESTAMP ?" + " AND TTL ?" * len(self._ttl)
         self._cql = f"INSERT INTO {schema.name} ({quoted(columns)}) VALUES ({markers}) {using}"
 
-    def convert(self, item: Any, position: int) -> tuple[bytes, _Insert]:
+    def convert(self, columns: dict[str, Any], position: int) -> tuple[bytes, _Insert]:
         """Checks an object as `put` does. Returns the id of its CQL partition, and its INSERT."""
         schema = self._schema
-        columns = self._model.columns(item)
-        for column in schema.key:
-            if columns[column] is None:
-                raise ValueError(f"the key column {quote(column)} cannot be None")
         size = self._fixed_bytes
         for column in self._collections:
             columns[column] = columns[column] or schema.empty(column)
@@ -168,8 +164,8 @@ class _Window:
         self._bytes = 0
         self._opened = time.monotonic()
 
-    def add(self, item: Any) -> None:
-        partition, insert = self._inserts.convert(item, self._writes.taken)
+    def add(self, columns: dict[str, Any]) -> None:
+        partition, insert = self._inserts.convert(columns, self._writes.taken)
         with self._lock:
             self._partitions.setdefault(partition, []).append(insert)
             self._writes.taken += 1

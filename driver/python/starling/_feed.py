@@ -9,7 +9,7 @@ from collections.abc import AsyncGenerator, AsyncIterable, Callable, Iterable, I
 from contextlib import suppress
 from functools import partial
 from queue import Empty, SimpleQueue
-from typing import Generic
+from typing import Any, Generic
 
 from ._calls import Call
 from ._threads import Threads, Waiter, result, start
@@ -32,10 +32,13 @@ class Feed(Generic[T]):
         self._ended = threads.track(start(partial(self._call.run, consume, self._take())))
         self._ended.add_done_callback(lambda _: self._waiter.wake())
 
-    async def run(self, items: Iterable[T] | AsyncIterable[T]) -> int:
-        """Reads the source, and returns the function's result."""
+    async def run(
+        self, items: Iterable[Any] | AsyncIterable[Any], convert: Callable[[Any], T]
+    ) -> int:
+        """Converts each object before the source can change it. Returns the function's result."""
         try:
-            await self._read(items if isinstance(items, AsyncIterable) else _as_async(items))
+            source = items if isinstance(items, AsyncIterable) else _as_async(items)
+            await self._read(source, convert)
         except Exception as error:
             if self._call.cancelled.is_set():
                 raise
@@ -47,18 +50,14 @@ class Feed(Generic[T]):
             self._messages.put(None)
         return await result(self._call, self._ended)
 
-    async def _read(self, items: AsyncIterable[T]) -> None:
+    async def _read(self, items: AsyncIterable[Any], convert: Callable[[Any], T]) -> None:
         source = aiter(items)
-        previous = None
         count = 0
         try:
             async for item in source:
-                self._items.append(item)
+                self._items.append(convert(item))
                 count += 1
-                # A source that reuses one object changes it as soon as it continues.
-                may_change = previous is None or item is previous
-                previous = item
-                if may_change or count % CHUNK_OBJECTS == 0:
+                if count % CHUNK_OBJECTS == 0:
                     await self._flush()
                 if self._ended.done():
                     break

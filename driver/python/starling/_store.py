@@ -98,16 +98,12 @@ def store(
     if options.inserts:
         own = [column for column in schema.writable if column in options.assigned]
         return write.insert(edit, own, schema.writable if schema.mode == "siblings" else ())
-    # An untyped `change` creates its row, which then exists without values. In the other modes, an
-    # INSERT of the edit would drop concurrent additions.
-    creates = not (seen.versions or seen.is_sloppy or schema.is_static)
-    creates &= not (options.is_typed or options.assigned)
-    if creates and (schema.mode == "siblings" or not changes.terms):
-        write.insert(edit, [column for column in schema.writable if column in edit.columns])
-    elif changes.terms:
+    if changes.terms:
         # An emptied CausalSet keeps its row in all modes. Without counts, that needs a marker.
         keeps_row = edit.deletes_counts() and not (schema.is_static or has_own_ttl)
         write.update(edit, changes, writes_marker=keeps_row)
+    elif not (seen.versions or schema.is_static):
+        write.insert(edit, [])
 
 
 def incomplete(seen: StoredRow, consequence: str) -> Unavailable:

@@ -309,9 +309,9 @@ class BaseTable(Generic[R]):
                 if not (seen.versions or options.inserts):
                     error.args = (f"{method}() found no row, which put() creates; {error}",)
                 raise
+            reader.model.refuse_clearing(seen.versions, old, edit.row, assigned)
             if options.inserts and context is None and seen.schema.mode == "siblings":
                 self._refuse_other_values(seen, edit, method, assigned)
-            reader.model.refuse_clearing(seen.versions, old, edit.row, assigned)
             store(reader, key, seen, history, edit, options)
             return result
 
@@ -418,7 +418,7 @@ class TypedTable(BaseTable[T]):
         With the `context` of an earlier `read`, it replaces only what that read has returned.
         Without one, a row of a siblings table that has other values raises `Conflict`.
         """
-        return self._assign("put", *self._split(item), context)
+        return self._assign("put", *self._split(self._columns(item)), context)
 
     def put_many(self, items: Iterable[T], /) -> int:
         """Writes objects as `put` does, and returns their number.
@@ -427,23 +427,31 @@ class TypedTable(BaseTable[T]):
         error says how many were written. A last-write-wins table gets batches without reads, so a
         stored value from a clock that is ahead stays.
         """
-        if not self._is_sloppy and needs_no_read(self._reader):
-            return write_batches(self._reader, items, self._ttl)
+        return self._put_all(map(self._columns, items))
 
-        def prepare(item: T) -> Prepared:
-            key, columns = self._split(item)
+    def _put_all(self, rows: Iterable[dict[str, Any]]) -> int:
+        if not self._is_sloppy and needs_no_read(self._reader):
+            return write_batches(self._reader, rows, self._ttl)
+
+        def prepare(row: dict[str, Any]) -> Prepared:
+            key, columns = self._split(row)
             return self._reader.schema.row_id(key), lambda: self._assign("put_many", key, columns)
 
-        return write_all(items, prepare)
+        return write_all(rows, prepare)
 
-    def _split(self, item: T) -> tuple[dict[str, Any], dict[str, Any]]:
-        """Returns an object's key, and its other columns."""
+    def _columns(self, item: T) -> dict[str, Any]:
+        """Converts an object. Changing it afterwards does not affect the result."""
         model = self._reader.model
         assert isinstance(model, ClassModel)
         columns = model.columns(item)
+        for column in self._reader.schema.key:
+            if columns[column] is None:
+                raise ValueError(f"the key column {quote(column)} cannot be None")
+        return columns
+
+    def _split(self, columns: dict[str, Any]) -> tuple[dict[str, Any], dict[str, Any]]:
+        """Returns a row's key, and its other columns."""
         key = {column: columns.pop(column) for column in self._reader.schema.key}
-        if missing := [column for column, value in key.items() if value is None]:
-            raise ValueError(f"the key column {quote(missing[0])} cannot be None")
         return key, columns
 
 

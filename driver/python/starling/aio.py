@@ -48,14 +48,13 @@ class _BaseTable(Generic[R]):
         causal: bool | None = None,
         skip_invalid: bool | None = None,
     ) -> _Self:
-        options: dict[str, Any] = {
-            "consistency": consistency,
-            "sloppy": sloppy,
-            "ttl": ttl,
-            "causal": causal,
-            "skip_invalid": skip_invalid,
-        }
-        table = self._table.using(**{name: it for name, it in options.items() if it is not None})
+        table = self._table.using(
+            consistency=consistency,
+            sloppy=sloppy,
+            ttl=ttl,
+            causal=causal,
+            skip_invalid=skip_invalid,
+        )
         return type(self)(table, self._pool)
 
     @overload
@@ -163,7 +162,8 @@ class TypedTable(_BaseTable[T]):
 
         A plain iterable must therefore not block. An async generator is closed at the end.
         """
-        return await Feed(self._table.put_many, self._pool.threads).run(items)
+        feed = Feed(self._table._put_all, self._pool.threads)
+        return await feed.run(items, self._table._columns)
 
 
 class Database(AbstractAsyncContextManager["Database"]):

@@ -24,6 +24,13 @@ pub const DRIVER_WITH_LZ4: &str = "cassandra-driver==3.30.1 lz4==4.4.5";
 /// The Python driver, and the optional library for the models of typed tables.
 pub const DRIVER_WITH_PYDANTIC: &str = "cassandra-driver==3.30.1 pydantic==2.14.4";
 
+/// The Python driver, and the oldest pydantic that typed tables support.
+pub const DRIVER_WITH_OLDEST_PYDANTIC: &str = "cassandra-driver==3.30.1 pydantic==2.0";
+
+/// The Python driver, and libraries that applications use with its rows.
+pub const DRIVER_WITH_LIBRARIES: &str =
+    "cassandra-driver==3.30.1 pydantic==2.14.4 sqlmodel==0.0.70 pandas==3.1.2";
+
 /// The fork of the Python driver that has the same package name.
 pub const SCYLLA_DRIVER: &str = "scylla-driver==3.29.14";
 
