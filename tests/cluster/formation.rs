@@ -7,6 +7,7 @@ mod init_files;
 mod lost_seed;
 mod racks;
 mod refused;
+mod too_few_members;
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,6 +1,7 @@
 //! The shell and the command-line tools as a user runs them.
 
 mod contexts;
+mod datacenters;
 mod failover;
 mod layouts;
 mod materialized_views;
