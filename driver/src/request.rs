@@ -26,6 +26,7 @@ use crate::{BindError, Column, kind};
 /// }
 /// ```
 #[derive(Debug, Clone)]
+#[expect(clippy::struct_excessive_bools, reason = "the options are independent")]
 pub struct Request {
     pub(crate) what: What,
     pub(crate) level: Option<Consistency>,
