@@ -44,8 +44,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
         done?;
     }
 
-    let page = session.table("examples.pages").key(("/",)).read::<Page>().await?;
-    let visits = page.newest().map_or(0, |page| page.visits);
+    let page = session.table("examples.pages").key(("/",)).get::<Page>().await?;
+    let visits = page.map_or(0, |page| page.visits);
     println!("{visits} visits");
     assert_eq!(visits, WRITERS * VISITS_EACH);
     Ok(())

@@ -61,7 +61,7 @@ async fn main() -> Outcome<()> {
         session.execute(statement).await?;
     }
     for id in 0..JOBS {
-        job(&session, id).change(joined(), |_: &mut Job| ()).await?;
+        job(&session, id).change(|_: &mut Job| ()).await?;
     }
 
     let mut workers = JoinSet::new();
@@ -88,7 +88,7 @@ async fn work(session: Arc<Session>, me: &str) -> Outcome<i32> {
                 Claimed::ByOthers => open += 1,
                 Claimed::ByMe => {
                     println!("{me} does job {id}");
-                    job(&session, id).change(joined(), |job: &mut Job| job.is_done = true).await?;
+                    job(&session, id).change(|job: &mut Job| job.is_done = true).await?;
                     (done, is_idle) = (done + 1, false);
                 }
             }
@@ -115,7 +115,7 @@ async fn claim(job: &RowRef<'_, (&str, i32)>) -> Result<Claimed, TableError> {
     let mine = (now_ms + CLAIM_MS, Uuid::new_v4());
     let is_foreign = |claim: &Claim| claim.0 > now_ms && *claim != mine;
     let read = async || {
-        let job = job.read::<Job>().await?.resolve(&joined()).unwrap_or_default();
+        let job = job.get::<Job>().await?.unwrap_or_default();
         Ok::<_, TableError>(if job.is_done {
             Claimed::Done
         } else if job.claims.iter().any(is_foreign) {
@@ -128,20 +128,20 @@ async fn claim(job: &RowRef<'_, (&str, i32)>) -> Result<Claimed, TableError> {
         Claimed::ByMe => {}
         others => return Ok(others),
     }
-    job.change(joined(), |job: &mut Job| job.claims.insert(mine)).await?;
+    job.change(|job: &mut Job| job.claims.insert(mine)).await?;
     let claimed = read().await?;
     if !matches!(claimed, Claimed::ByMe) {
-        job.change(joined(), |job: &mut Job| job.claims.remove(&mine)).await?;
+        job.change(|job: &mut Job| job.claims.remove(&mine)).await?;
     }
     Ok(claimed)
 }
 
 fn job(session: &Session, id: i32) -> RowRef<'_, (&'static str, i32)> {
-    session.table("examples.jobs").edits_only().key(("mail", id))
+    session.table("examples.jobs").rules(joined()).key(("mail", id))
 }
 
 /// Merges two versions of a job.
-fn joined() -> impl resolve::Resolve<Job> {
+fn joined() -> resolve::Columns<Job> {
     resolve::columns()
         .column(|job: &mut Job| &mut job.is_done, resolve::greatest)
         .column(|job: &mut Job| &mut job.claims, resolve::union)

@@ -10,7 +10,7 @@
 use std::error::Error;
 use std::sync::Arc;
 
-use starling_driver::resolve::{self, CausalSet};
+use starling_driver::resolve::CausalSet;
 use starling_driver::{Consistency, DeserializeRow, SerializeRow, Session, TableError};
 use tokio::task::JoinSet;
 
@@ -42,18 +42,18 @@ async fn main() -> Result<(), Box<dyn Error>> {
     for name in ["Ada", "Ben", "Cleo", "Dan"] {
         people.spawn(shop(Arc::clone(&session), name));
     }
-    let carts = session.table("examples.baskets").edits_only();
+    let carts = session.table("examples.baskets");
     let send_home = |cart: &mut Cart| cart.address = Some("home".to_owned());
-    carts.key(("family",)).change(resolve::newest(), send_home).await?;
+    carts.key(("family",)).change(send_home).await?;
     for done in people.join_all().await {
         done?;
     }
 
-    let family = carts.at(Consistency::All).key(("family",));
+    let family = carts.clone().at(Consistency::All).key(("family",));
     let versions = family.read::<Cart>().await?;
     // The checkout deletes only what it has read, so a later addition would stay.
     family.delete(versions.context()).await?;
-    let cart = versions.resolve(&resolve::newest()).unwrap_or_default();
+    let cart = carts.merge(versions).await?.unwrap_or_default();
     assert_eq!(cart.address.as_deref(), Some("home"));
     println!("{} items: {:?}", cart.items.len(), cart.items.iter().collect::<Vec<_>>());
     assert_eq!(cart.items.len(), 4 * (ITEMS_EACH - 1), "each shopper removed one item");
@@ -62,13 +62,13 @@ async fn main() -> Result<(), Box<dyn Error>> {
 
 /// Adds items to the cart one by one, then removes the first.
 async fn shop(session: Arc<Session>, name: &str) -> Result<(), TableError> {
-    let carts = session.table("examples.baskets").edits_only().sloppy();
+    let carts = session.table("examples.baskets").sloppy();
     let cart = carts.key(("family",));
     let item = |number: usize| format!("{name}'s item {number}");
     for number in 0..ITEMS_EACH {
         let put_in = |cart: &mut Cart| cart.items.insert(item(number));
-        cart.change(resolve::newest(), put_in).await?;
+        cart.change(put_in).await?;
     }
-    cart.change(resolve::newest(), |cart: &mut Cart| cart.items.remove(&item(0))).await?;
+    cart.change(|cart: &mut Cart| cart.items.remove(&item(0))).await?;
     Ok(())
 }

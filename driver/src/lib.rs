@@ -3,8 +3,8 @@
 //! A [`Session`] wraps a session of the `scylla` crate, which provides connection pooling,
 //! token-aware routing, prepared statements and paging. There are two ways to access rows:
 //!
-//! - *As Rust values*: [`Session::table`] returns a row's siblings as [`Versions`]. A [`Resolve`]r
-//!   merges them, and the result is written back with the causal context of the read.
+//! - *As Rust values*: [`Session::table`] returns a handle to a table. [`RowRef::change`] edits a
+//!   row and writes only the edit. [`RowRef::read`] returns a row's siblings as [`Versions`].
 //!   [`CausalSession`] adds read-your-writes and monotonic reads at any consistency level.
 //!   [`TableRef::partition`] and [`TableRef::scan`] read many rows as a stream.
 //! - *With statements*: [`Prepared::bind_values`] and [`Session::rows`] take and return Rust values.
@@ -37,13 +37,13 @@
 //!     }
 //!
 //!     let session = Session::builder().contact("127.0.0.1").connect().await?;
-//!     let photo = session.table("album.photos").edits_only().key((7,));
+//!     let tags = resolve::union_of(|photo: &mut Photo| &mut photo.tags);
+//!     let photo = session.table("album.photos").rules(tags).key((7,));
 //!     let versions: Versions<Photo> = photo.read().await?;
 //!     println!("{} siblings", versions.len());
 //!
-//!     // Reads and resolves the row, and writes the edit.
-//!     let tags = resolve::union_of(|photo: &mut Photo| &mut photo.tags);
-//!     photo.change(tags, |photo| photo.tags.insert("sea".to_owned())).await?;
+//!     // Merges the siblings, and writes the edit.
+//!     photo.change(|photo: &mut Photo| photo.tags.insert("sea".to_owned())).await?;
 //!     Ok(())
 //! }
 //! ```

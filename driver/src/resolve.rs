@@ -1,13 +1,10 @@
-//! Resolvers, which merge siblings into one value.
+//! Rules and resolvers, which merge siblings into one value.
 //!
-//! ```text
-//! Newest        the version written last                       discards the others
-//! Maximum       the greatest version
-//! Columns       one merge rule per column: union, greatest, each_key
-//! a closure     |newest, others| …
-//! ```
+//! [`columns`] and [`union_of`] make one rule per column, for
+//! [`TableRef::rules`](crate::TableRef::rules). A [`Resolve`]r, such as a closure or [`maximum`],
+//! merges whole versions.
 //!
-//! A resolver should be a join: commutative, associative and idempotent. Clients resolve different
+//! Each should be a join: commutative, associative and idempotent. Clients resolve different
 //! siblings in any order, and their results become siblings of each other. They converge only if
 //! order and repetition do not affect the result. [`union`], [`greatest`], [`maximum`],
 //! [`each_key`] and [`CausalSet`] are joins. [`Newest`] is a join only if timestamps never tie, and
@@ -121,37 +118,30 @@ impl<T: Ord> Resolve<T> for Maximum {
     }
 }
 
-/// Returns a resolver with one merge rule per column. A column without a rule is taken from the
-/// newest version. See [`Columns`].
+/// Returns an empty set of rules, to which [`Columns::column`] adds one for each column.
 ///
 /// ```
-/// use starling_driver::{Context, Versions, resolve};
+/// use starling_driver::resolve;
 ///
-/// struct Player { name: &'static str, best: i32 }
-/// let players = vec![Player { name: "Al", best: 3 }, Player { name: "Alice", best: 8 }];
-/// let best = resolve::columns().column(|it: &mut Player| &mut it.best, resolve::greatest);
-/// let player = Versions::new(players, Context::nothing()).resolve(&best).unwrap();
-/// assert_eq!((player.name, player.best), ("Al", 8));
+/// struct Player { best: i32 }
+/// let rules = resolve::columns().column(|it: &mut Player| &mut it.best, resolve::greatest);
 /// ```
 pub fn columns<T>() -> Columns<T> {
     Columns::new()
 }
 
-/// Returns a resolver that takes the union of one set column, and all other columns from the newest
-/// version. Short for `columns().column(get, union)`.
+/// Returns the rule that takes the union of one set column. Short for
+/// `columns().column(get, union)`.
 ///
 /// A removed element reappears if another client wrote the set without having seen the removal,
 /// because a plain set cannot distinguish "not yet added" from "removed". [`CausalSet`] can.
 ///
 /// ```
 /// use std::collections::BTreeSet;
-/// use starling_driver::{Context, Versions, resolve};
+/// use starling_driver::resolve;
 ///
-/// struct Tags { of: BTreeSet<&'static str> }
-/// let versions = vec![Tags { of: ["a"].into() }, Tags { of: ["b"].into() }];
-/// let tags = resolve::union_of(|tags: &mut Tags| &mut tags.of);
-/// let resolved = Versions::new(versions, Context::nothing()).resolve(&tags).unwrap();
-/// assert_eq!(resolved.of, ["a", "b"].into());
+/// struct Tags { of: BTreeSet<String> }
+/// let rules = resolve::union_of(|tags: &mut Tags| &mut tags.of);
 /// ```
 pub fn union_of<T, C>(get: impl Fn(&mut T) -> &mut C + Send + Sync + 'static) -> Columns<T>
 where

@@ -1,16 +1,16 @@
-//! Typed access to siblings tables and merge tables: rows as Rust values.
+//! Typed access to tables: rows as Rust values.
 //!
 //! ```text
-//! session.table("shop.carts")    a TableRef: a name, a consistency level and write options
+//! session.table("shop.carts")    a TableRef: a name, a consistency level, options and rules
 //!        .key(("alice",))        a RowRef: one row, by its full primary key
 //!        .read::<Cart>()         its Versions: siblings, newest first, and their context
 //!        .write(&cart, context)  replaces exactly the versions that the context covers
-//!        .update(|versions| …)   reads, merges and writes until one version is left
-//!        .change(rules, edit)    edits the merged row; with `edits_only`, writes only the edit
+//!        .get::<Cart>()          its versions, merged by the handle's rules
+//!        .change(edit)           edits the merged row, and writes only the edit
 //!        .increment("n", 1)      adds to a counter exactly once
 //!        .partition(("alice",))  a RangeRef: the rows of one partition, or of a slice of it
 //!        .versions::<Line>()     a stream with the Versions of each row
-//!        .changes(position)      a ChangesRef: the change stream, of a table in any mode
+//!        .changes(position)      a ChangesRef: the change stream
 //! ```
 //!
 //! The columns that a type maps are determined once (`shape`, `statements`). Reads select only
@@ -24,10 +24,9 @@ mod handle;
 mod options;
 mod place;
 mod range;
+mod rules;
 mod shape;
 mod statements;
-mod stored;
-mod update;
 
 use scylla::deserialize::row::DeserializeRow;
 use scylla::serialize::row::SerializeRow;

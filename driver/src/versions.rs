@@ -11,12 +11,11 @@ use crate::{Context, Resolve};
 /// siblings, created by concurrent writes.
 ///
 /// ```
-/// use starling_driver::{Context, Versions, resolve};
+/// use starling_driver::{Context, Versions};
 ///
 /// let versions = Versions::new(vec!["new", "old"], Context::nothing());
 /// assert!(versions.is_conflict());
 /// assert_eq!(versions.newest(), Some(&"new"));
-/// assert_eq!(versions.resolve(&resolve::newest()), Some("new"));
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Versions<T> {
@@ -141,7 +140,8 @@ impl<T> Versions<T> {
     /// Merges all versions into one value. Returns `None` if there is no version. The resolver is
     /// not called for a single version.
     ///
-    /// This writes nothing; see [`RowRef::update`](crate::RowRef::update) for that.
+    /// The resolver decides about whole versions. [`TableRef::merge`](crate::TableRef::merge)
+    /// applies rules for columns. Neither writes anything.
     ///
     /// ```
     /// use starling_driver::{Context, Versions, resolve};

@@ -70,7 +70,7 @@ impl Shopper {
             let left =
                 if self.chance.below(3) == 0 { self.remove().await } else { self.add().await };
             match left {
-                Ok(cart) => self.look(cart),
+                Ok(cart) => self.look(&cart),
                 Err(error) if error.may_have_applied() => println!("unknown {error}"),
                 Err(error) => println!("refused {error}"),
             }
@@ -86,7 +86,7 @@ impl Shopper {
             println!("add tried {item}");
             cart.items.insert(item.clone());
         };
-        let left = cart(&self.session).change(joined(), put).await?;
+        let left = cart(&self.session).change(put).await?;
         println!("add done {item}");
         Ok(left)
     }
@@ -103,7 +103,7 @@ impl Shopper {
                 taken = Some(item);
             }
         };
-        let left = cart(&self.session).change(joined(), take).await?;
+        let left = cart(&self.session).change(take).await?;
         if let Some(item) = taken {
             println!("remove done {item}");
             self.gone.insert(item);
@@ -112,20 +112,17 @@ impl Shopper {
     }
 
     /// Reports the sibling count and any revived items after a write.
-    fn look(&self, left: Versions<Cart>) {
+    fn look(&self, left: &Versions<Cart>) {
         println!("siblings {}", left.len());
-        let cart = left.resolve(&joined()).unwrap_or_default();
-        for item in self.gone.iter().filter(|item| cart.items.contains(item)) {
+        let mut items = CausalSet::new();
+        left.iter().for_each(|cart| resolve::union(&mut items, cart.items.clone()));
+        for item in self.gone.iter().filter(|item| items.contains(item)) {
             println!("revived {item}");
         }
     }
 }
 
 fn cart(session: &CausalSession) -> driver::RowRef<'_, (&'static str,)> {
-    session.table("shop.carts").at(Consistency::One).key(("family",))
-}
-
-/// Returns the resolver that merges sibling carts.
-fn joined() -> impl resolve::Resolve<Cart> {
-    resolve::union_of(|cart: &mut Cart| &mut cart.items)
+    let items = resolve::union_of(|cart: &mut Cart| &mut cart.items);
+    session.table("shop.carts").rules(items).at(Consistency::One).key(("family",))
 }

@@ -2,6 +2,7 @@
 
 mod datacenters;
 mod edits;
+mod expiry;
 mod merge;
 mod ranges;
 mod rediscovery;
@@ -15,7 +16,7 @@ use std::sync::Arc;
 use anyhow::{Result, ensure};
 use driver::{
     CausalSession, Context, DeserializeRow, ExecuteError, SerializeRow, ServerErrorKind, Session,
-    TableError, Token, Versions, resolve, scylla,
+    TableError, Token, resolve, scylla,
 };
 use harness::{Cluster, Consistency, place};
 
@@ -73,8 +74,24 @@ async fn siblings_are_read_as_values_and_replaced_by_a_write_with_their_context(
     assert_eq!(both.iter().map(|it| it.age).collect::<Vec<_>>(), [Some(31), Some(30)]);
     assert_eq!(alice.read::<Person>().await?.len(), 2, "the writes were concurrent");
 
-    let tags = resolve::union_of(|person: &mut Person| &mut person.tags);
-    let resolved = both.clone().resolve(&tags).unwrap();
+    let tags = || resolve::union_of(|person: &mut Person| &mut person.tags);
+    let conflict = |columns: &[&str]| TableError::Conflict {
+        table: "app.people".to_owned(),
+        columns: columns.iter().map(ToString::to_string).collect(),
+    };
+    assert_eq!(alice.get::<Person>().await, Err(conflict(&["Name", "age", "tags"])));
+    let people = session.table("people").rules(tags());
+    let changed = people.key(("alice",)).change(|it: &mut Person| it.age = None).await;
+    assert_eq!(changed, Err(conflict(&["Name", "age"])));
+    let scanned = people.scan().versions::<Person>().all().await?.remove(0);
+    assert_eq!(people.merge(scanned).await, Err(conflict(&["Name", "age"])));
+    let error = people.key(("alice",)).get::<Age>().await.unwrap_err();
+    ensure!(error.to_string().contains("rules are for another type"), "{error}");
+
+    let rules = tags()
+        .column(|person: &mut Person| &mut person.name, resolve::greatest)
+        .column(|person: &mut Person| &mut person.age, resolve::greatest);
+    let resolved = people.rules(rules).merge(both.clone()).await?.unwrap();
     let one = alice.write(&resolved, both.context()).await?;
     assert_eq!(one.newest(), Some(&resolved));
     assert_eq!((one.len(), resolved.tags.len(), resolved.age), (1, 2, Some(31)));
@@ -93,12 +110,7 @@ async fn columns_that_a_type_omits_are_unchanged() -> Result<()> {
     let (cluster, session) = connected("driver-parts").await?;
     let alice = session.table("app.people").key(("alice",));
     alice.write(&person("Alice", "a", 30), &Context::nothing()).await?;
-    let aged = alice
-        .update(|ages: Versions<Age>| {
-            let age = ages.newest().and_then(|it| it.age).unwrap_or(0).max(31);
-            Age { who: "alice".to_owned(), age: Some(age) }
-        })
-        .await?;
+    let aged = alice.change(|it: &mut Age| it.age = Some(31)).await?;
     assert_eq!(aged.newest(), Some(&Age { who: "alice".to_owned(), age: Some(31) }));
     let whole = alice.read::<Person>().await?;
     assert_eq!(whole.into_iter().collect::<Vec<_>>(), [person("Alice", "a", 31)]);
@@ -117,7 +129,7 @@ async fn columns_that_a_type_omits_are_unchanged() -> Result<()> {
     ensure!(seen.is_conflict(), "the statement had no context");
     alice.delete(seen.context()).await?;
     session.execute("INSERT INTO app.people (who, mail) VALUES ('alice', 'a@b')").await?;
-    alice.change(resolve::newest(), |person: &mut Person| person.age = Some(1)).await?;
+    alice.change(|person: &mut Person| person.age = Some(1)).await?;
     let answer = session.execute("SELECT mail, age FROM app.people WHERE who = 'alice'").await?;
     assert_eq!(answer.rows.len(), 1);
     let (mail, age) = (answer.rows[0].find("mail")?, answer.rows[0].find("age")?);
@@ -146,40 +158,39 @@ async fn mismatches_are_reported_before_anything_is_sent() -> Result<()> {
 
     let latest = session.table("latest").key(("alice",));
     session.execute("INSERT INTO app.latest (who, note) VALUES ('alice', 'x')").await?;
-    let error = latest.read::<Note>().await.unwrap_err();
+    assert_eq!(latest.get().await?, Some(Note { note: "x".to_owned() }));
+    let snow = Note { note: "snow".to_owned() };
+    latest.write(&snow, &Context::nothing()).await?;
+    assert_eq!(latest.get().await?.as_ref(), Some(&snow));
+    let error = latest.write(&snow, day.read::<Note>().await?.context()).await.unwrap_err();
     assert_eq!(error, TableError::NoSiblings { table: "app.latest".to_owned() });
     drop(session);
     cluster.finish()
 }
 
 #[tokio::test]
-async fn an_update_that_races_loses_nothing() -> Result<()> {
+async fn a_change_that_races_loses_nothing() -> Result<()> {
     const WRITERS: usize = 8;
     const ROUNDS: usize = 10;
     let (cluster, session) = connected("driver-races").await?;
+    let tags = resolve::union_of(|person: &mut Person| &mut person.tags);
+    let people = session.table("people").rules(tags);
     let add = async |writer: usize| {
-        let photo = session.table("people").key(("photo",));
+        let photo = people.key(("photo",));
         for round in 0..ROUNDS {
             let tag = format!("{writer}/{round}");
-            photo
-                .update(|siblings: Versions<Person>| {
-                    let tags = siblings.into_iter().flat_map(|it| it.tags);
-                    let tags = tags.chain([tag.clone()]).collect();
-                    Person { tags, ..Person::default() }
-                })
-                .await?;
+            photo.change(|person: &mut Person| person.tags.insert(tag)).await?;
         }
         Ok::<_, TableError>(())
     };
     for done in futures::future::join_all((0..WRITERS).map(add)).await {
         done?;
     }
-    let tags = resolve::union_of(|person: &mut Person| &mut person.tags);
-    let left = session.table("people").at(Consistency::All).key(("photo",));
+    let left = people.clone().at(Consistency::All).key(("photo",));
     let left = left.read::<Person>().await?;
     eprintln!("{} versions are left", left.len());
     ensure!(left.len() <= WRITERS, "{} siblings of {WRITERS} writers", left.len());
-    assert_eq!(left.resolve(&tags).unwrap().tags.len(), WRITERS * ROUNDS);
+    assert_eq!(people.merge(left).await?.unwrap().tags.len(), WRITERS * ROUNDS);
     drop(session);
     cluster.finish()
 }

@@ -62,12 +62,13 @@ fn no_item_is_lost_or_resurrected_while_nodes_are_killed_and_partitioned() -> Re
 fn check_cart(cluster: &Cluster, ledger: &Ledger) -> Result<usize> {
     let runtime = Runtime::new()?;
     let session = runtime.block_on(cluster.through_proxies().connect())?;
-    let cart = session.table("shop.carts").at(Consistency::All).key(("family",));
+    let items = resolve::union_of(|cart: &mut Cart| &mut cart.items);
+    let carts = session.table("shop.carts").rules(items).at(Consistency::All);
+    let cart = carts.key(("family",));
     // The nodes need a moment to reconnect.
     let left = settle("a read at ALL", || Ok(runtime.block_on(cart.read::<Cart>())?))?;
     let siblings = left.len();
-    let cart = left.resolve(&resolve::union_of(|cart: &mut Cart| &mut cart.items));
-    let cart = cart.unwrap_or_default();
+    let cart = runtime.block_on(carts.merge(left))?.unwrap_or_default();
     let wrong = ledger.check(cart.items.iter().map(String::as_str));
     ensure!(wrong.is_empty(), "{wrong:#?}");
     ensure!(ledger.done_count() > 100, "too few operations for a meaningful test");

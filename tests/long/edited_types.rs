@@ -1,9 +1,9 @@
-//! Property: with `edits_only`, the Rust driver's `change` gives a column of any type the value
-//! that plain CQL gives it, and does not write the other columns. `EDITS_SEED` selects other types
-//! and values.
+//! Property: the Rust driver's `change` gives a column of any type the value that plain CQL gives
+//! it, and does not write the other columns. A renewal changes no value. `EDITS_SEED` selects other
+//! types and values.
 
 use anyhow::{Context as _, Result, ensure};
-use driver::{Session, resolve};
+use driver::Session;
 use harness::{Client, Cluster, TestRng, wait};
 use scylla::deserialize::row::{ColumnIterator, DeserializeRow};
 use scylla::deserialize::{DeserializationError, TypeCheckError};
@@ -97,8 +97,8 @@ async fn compare(
     // With a condition, the write needs no context.
     client.run(&format!("UPDATE app.{mode} SET {set} WHERE k = -{k} IF EXISTS"))?;
 
-    // All columns of a sibling have one write time, but a written column loses its TTL.
-    let function = if mode == "siblings" { "ttl" } else { "max_writetime" };
+    // All columns of a sibling have one write time, so only their expiries can be compared.
+    let function = if mode == "siblings" { "expiry" } else { "max_writetime" };
     let stamps = listed(columns, |column| format!("{function}({})", column.name));
     let mut select = |selectors: &str, k: i32| {
         let mut rows = client.rows(&format!("SELECT {selectors} FROM app.{mode} WHERE k = {k}"))?;
@@ -106,7 +106,7 @@ async fn compare(
         Ok(rows.cells.remove(0))
     };
     let stamps_before = select(&stamps, k)?;
-    let table = session.table(format!("app.{mode}")).edits_only();
+    let table = session.table(format!("app.{mode}"));
     let model = table.key((-k,)).read::<AnyRow>().await?;
     let model = model.newest().context("the row is missing")?;
     let edit = |row: &mut AnyRow| {
@@ -114,19 +114,29 @@ async fn compare(
             row.0[*at].clone_from(&model.0[*at]);
         }
     };
-    table.key((k,)).change(resolve::newest(), edit).await?;
+    table.key((k,)).change(edit).await?;
 
     let found = select(&names, k)?;
     let wanted = select(&names, -k)?;
     let stamps_after = select(&stamps, k)?;
     for (at, Column { type_name, .. }) in columns.iter().enumerate() {
         ensure!(found[at] == wanted[at], "{type_name}: {:?}, not {:?}", found[at], wanted[at]);
-        let is_kept = if mode == "siblings" {
-            stamps_before[at].as_ref().map(Vec::len) == stamps_after[at].as_ref().map(Vec::len)
-        } else {
-            stamps_before[at] == stamps_after[at]
-        };
+        let is_kept = stamps_before[at] == stamps_after[at];
         ensure!(is_kept || edited.contains(&at), "an untouched {type_name} was written");
+    }
+
+    let mut lists = Vec::new();
+    if mode == "lww" {
+        // This mode cannot renew a list.
+        lists.extend((0..columns.len()).filter(|at| columns[*at].type_name.starts_with("list<")));
+    }
+    let clear_lists = |row: &mut AnyRow| lists.iter().for_each(|at| row.0[*at] = None);
+    table.ttl(0).key((k,)).change(clear_lists).await?;
+    let renewed = select(&names, k)?;
+    let expiries = select(&listed(columns, |column| format!("expiry({})", column.name)), k)?;
+    for (at, Column { type_name, .. }) in columns.iter().enumerate() {
+        ensure!(renewed[at] == found[at] || lists.contains(&at), "a renewed {type_name} differs");
+        ensure!(expiries[at].is_none(), "a {type_name} was not renewed");
     }
     Ok(())
 }

@@ -20,8 +20,8 @@ use super::Union;
 
 /// A set that records its edits, so that adding a present element outlives a concurrent removal.
 ///
-/// On a merge table with [`edits_only`](crate::TableRef::edits_only), it loses no addition. Its
-/// column is then a `set<V>` or a `map<V, int>`, and removed elements take no space.
+/// With [`change`](crate::RowRef::change) on a merge table, it loses no addition. Its column is
+/// then a `set<V>` or a `map<V, int>`, and removed elements take no space.
 ///
 /// Otherwise it needs a `map<V, int>`, in which removed elements stay. Siblings are merged by the
 /// greater count. An addition is therefore lost if a sibling has removed the element more often,
@@ -174,9 +174,9 @@ impl<V: SerializeValue> SerializeValue for CausalSet<V> {
         kind: &ColumnType<'_>,
         writer: CellWriter<'b>,
     ) -> Result<WrittenCellProof<'b>, SerializationError> {
-        // `edits_only` asks for the counts even if the column is a set.
+        // `change` asks for the counts even if the column is a set.
         if is_set(kind) {
-            let why = "a CausalSet in a set column needs edits_only() and change()";
+            let why = "a CausalSet in a set column needs change()";
             return Err(SerializationError::new(std::io::Error::other(why)));
         }
         self.0.serialize(kind, writer)

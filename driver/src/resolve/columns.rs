@@ -1,34 +1,32 @@
-//! A resolver with one merge rule per column.
+//! One merge rule per column.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::mem;
+use std::sync::Arc;
 
-use super::Resolve;
+/// An operation on the same column of two versions.
+type OnColumn<T> = Box<dyn Fn(&mut T, &mut T) + Send + Sync>;
 
-/// Merges one column of the second version into the first.
-type Rule<T> = Box<dyn Fn(&mut T, &mut T) + Send + Sync>;
+struct Rule<T> {
+    merge: OnColumn<T>,
+    swap: OnColumn<T>,
+}
 
-/// A resolver with a rule for each column.
+/// A rule for each of some columns; see [`TableRef::rules`](crate::TableRef::rules).
+///
+/// Siblings that differ in any other column are a
+/// [`TableError::Conflict`](crate::TableError::Conflict).
 ///
 /// ```
 /// use std::collections::BTreeSet;
-/// use starling_driver::{Context, Versions, resolve};
+/// use starling_driver::resolve;
 ///
-/// #[derive(Debug, PartialEq)]
 /// struct Profile { name: String, tags: BTreeSet<String>, best_score: i32 }
 ///
-/// let resolver = resolve::columns()
+/// let rules = resolve::columns()
 ///     .column(|row: &mut Profile| &mut row.tags, resolve::union)
 ///     .column(|row: &mut Profile| &mut row.best_score, resolve::greatest);
-///
-/// let profile = |name: &str, tag: &str, best_score| {
-///     Profile { name: name.to_owned(), tags: [tag.to_owned()].into(), best_score }
-/// };
-/// let versions = vec![profile("Al", "a", 3), profile("Alice", "b", 8)];
-/// let resolved = Versions::new(versions, Context::nothing()).resolve(&resolver).unwrap();
-/// assert_eq!(resolved.name, "Al", "no rule: the newest");
-/// assert_eq!((resolved.tags.len(), resolved.best_score), (2, 8));
 /// ```
 pub struct Columns<T>(Vec<Rule<T>>);
 
@@ -42,14 +40,11 @@ impl<T> Columns<T> {
     /// first.
     ///
     /// ```
-    /// use starling_driver::{Context, Versions, resolve};
+    /// use starling_driver::resolve;
     ///
     /// struct Visit { first_day: i32 }
     /// let least = |into: &mut i32, from: i32| *into = from.min(*into);
-    /// let resolver = resolve::columns().column(|visit: &mut Visit| &mut visit.first_day, least);
-    /// let visits = vec![Visit { first_day: 9 }, Visit { first_day: 4 }];
-    /// let visit = Versions::new(visits, Context::nothing()).resolve(&resolver).unwrap();
-    /// assert_eq!(visit.first_day, 4);
+    /// let rules = resolve::columns().column(|visit: &mut Visit| &mut visit.first_day, least);
     /// ```
     #[must_use]
     pub fn column<C: Default + 'static>(
@@ -57,27 +52,36 @@ impl<T> Columns<T> {
         get: impl Fn(&mut T) -> &mut C + Send + Sync + 'static,
         rule: impl Fn(&mut C, C) + Send + Sync + 'static,
     ) -> Self {
-        self.0.push(Box::new(move |into, from| rule(get(into), mem::take(get(from)))));
+        let get = Arc::new(get);
+        let select = Arc::clone(&get);
+        self.0.push(Rule {
+            merge: Box::new(move |into, from| rule(get(into), mem::take(get(from)))),
+            swap: Box::new(move |one, other| mem::swap(select(one), select(other))),
+        });
         self
+    }
+
+    pub(crate) fn count(&self) -> usize {
+        self.0.len()
+    }
+
+    /// Merges the columns that have a rule, and leaves their defaults in `from`.
+    pub(crate) fn merge(&self, into: &mut T, from: &mut T) {
+        self.0.iter().for_each(|rule| (rule.merge)(into, from));
+    }
+
+    /// Calls `look` while `one` has the values of `other` in the columns that have a rule.
+    pub(crate) fn with_swapped<R>(&self, one: &mut T, other: &mut T, look: impl Fn(&T) -> R) -> R {
+        self.0.iter().for_each(|rule| (rule.swap)(one, other));
+        let seen = look(one);
+        self.0.iter().rev().for_each(|rule| (rule.swap)(one, other));
+        seen
     }
 }
 
 impl<T> fmt::Debug for Columns<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Columns({} rules)", self.0.len())
-    }
-}
-
-impl<T> Resolve<T> for Columns<T> {
-    fn resolve(&self, mut newest: T, others: Vec<T>) -> T {
-        for mut other in others {
-            self.0.iter().for_each(|rule| rule(&mut newest, &mut other));
-        }
-        newest
-    }
-
-    fn merges_columns(&self, count: usize) -> bool {
-        self.0.len() >= count
     }
 }
 

@@ -35,13 +35,17 @@ fn a_closure_resolves() {
 }
 
 #[test]
-fn columns_without_a_rule_come_from_the_newest_version() {
+fn rules_merge_only_their_columns() {
     type Row = (&'static str, BTreeSet<i32>, i32);
-    let resolver = columns()
+    let rules = columns()
         .column(|row: &mut Row| &mut row.1, union)
         .column(|row: &mut Row| &mut row.2, greatest);
-    let rows = vec![("b", [2].into(), 9), ("c", [3].into(), 4)];
-    assert_eq!(resolver.resolve(("a", [1].into(), 5), rows), ("a", [1, 2, 3].into(), 9));
+    let mut merged: Row = ("a", [1].into(), 5);
+    let mut other: Row = ("b", [2].into(), 9);
+    rules.merge(&mut merged, &mut other);
+    assert_eq!(rules.with_swapped(&mut merged, &mut other, Clone::clone), ("a", [].into(), 0));
+    assert_eq!(merged, ("a", [1, 2].into(), 9));
+    assert_eq!(other, ("b", [].into(), 0));
 }
 
 #[test]

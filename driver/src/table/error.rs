@@ -40,8 +40,8 @@ pub enum TableError {
         /// The table.
         table: String,
     },
-    /// The table is a last-write-wins table, so it has no siblings.
-    #[error("{table} is a last-write-wins table: it has no siblings; use edits_only()")]
+    /// A context was given for a last-write-wins table. Nothing was sent.
+    #[error("{table} is a last-write-wins table: it has no siblings and no contexts")]
     NoSiblings {
         /// The table.
         table: String,
@@ -139,6 +139,34 @@ pub enum TableError {
         /// The cause, and the way out.
         why: &'static str,
     },
+    /// The versions of a row differ in columns that have no rule. Nothing was written.
+    #[error(
+        "the versions of a row of {table} differ in {}: give each of these columns a field and a \
+         rule in TableRef::rules, or replace the versions with write() and their context",
+        columns.join(", ")
+    )]
+    Conflict {
+        /// The table.
+        table: String,
+        /// The columns, sorted by name.
+        columns: Vec<String>,
+    },
+    /// The read of a change may have missed values that the edit depends on. Nothing was written.
+    /// This error is transient.
+    #[error("{table}: too few replicas of the row are available, and until they return, {why}")]
+    Unavailable {
+        /// The table.
+        table: String,
+        /// What the change needs.
+        why: &'static str,
+    },
+    /// The edit is written with the row's old expiry, but the row may not be renewed. A change that
+    /// edits nothing tries that again.
+    #[error("the edit is written, but the row may keep its old expiry: {source}")]
+    NotRenewed {
+        /// Why the renewal has failed.
+        source: Box<TableError>,
+    },
     /// The driver never returns this error. It exists for programs that name it.
     #[error("writing {table}: the write is stored, but may have lost to an earlier one: {why}")]
     Unconfirmed {
@@ -175,7 +203,7 @@ impl TableError {
             Self::Write { source, .. } => source.may_have_applied(),
             Self::Increment { source, .. } => source.may_have_applied(),
             Self::Value { was_written, .. } => *was_written,
-            Self::Unconfirmed { .. } => true,
+            Self::NotRenewed { .. } | Self::Unconfirmed { .. } => true,
             _ => false,
         }
     }
@@ -209,7 +237,8 @@ impl TableError {
     /// assert!(!TableError::NoTable { table: "shop.carts".to_owned() }.is_passing());
     /// ```
     pub fn is_passing(&self) -> bool {
-        self.execute_error().is_some_and(ExecuteError::is_passing)
+        matches!(self, Self::Unavailable { .. })
+            || self.execute_error().is_some_and(ExecuteError::is_passing)
     }
 
     /// Returns the underlying server or connection error, which has the node, the consistency level

@@ -6,16 +6,14 @@ use types::Consistency;
 use super::edits::RowEditor;
 use super::options::WriteOptions;
 use super::place::RowAccess;
-use super::{RangeRef, TableError, TypedRow, update};
+use super::rules::Rules;
+use super::{RangeRef, TableError, TypedRow};
 use crate::causal::Memory;
-use crate::{Context, Resolve, Session, Versions};
+use crate::{Context, Session, Versions};
 
-/// A handle to a siblings table or a merge table; see [`Session::table`](crate::Session::table) and
+/// A handle to a table; see [`Session::table`](crate::Session::table) and
 /// [`CausalSession::table`](crate::CausalSession::table). No request is sent until a row is
 /// accessed.
-///
-/// Use [`TableRef::edits_only`] for rows whose columns or elements are edited separately. Without
-/// it, writes store whole rows, and a row of a merge table has at most one version.
 ///
 /// ```no_run
 /// use std::collections::BTreeSet;
@@ -42,12 +40,20 @@ pub struct TableRef<'s> {
     pub(super) name: String,
     pub(super) level: Option<Consistency>,
     pub(super) options: WriteOptions,
+    pub(super) rules: Rules,
     pub(super) memory: Option<&'s Memory>,
 }
 
 impl<'s> TableRef<'s> {
     pub(crate) fn new(session: &'s Session, name: String, memory: Option<&'s Memory>) -> Self {
-        Self { session, name, level: None, options: WriteOptions::default(), memory }
+        Self {
+            session,
+            name,
+            level: None,
+            options: WriteOptions::default(),
+            rules: Rules::default(),
+            memory,
+        }
     }
 
     /// Overrides the session's consistency level for this handle.
@@ -92,7 +98,7 @@ impl<'s> TableRef<'s> {
     }
 }
 
-/// One row of a siblings table or a merge table, by its primary key.
+/// One row, by its primary key.
 ///
 /// ```no_run
 /// use std::collections::BTreeSet;
@@ -141,7 +147,8 @@ pub struct Removal {
 }
 
 impl<K: SerializeRow> RowRef<'_, K> {
-    /// Reads all versions of the row.
+    /// Reads all versions of the row. A merge table has one, unless the handle has
+    /// [rules](TableRef::rules). Transient errors are retried for up to 30 seconds.
     ///
     /// ```no_run
     /// use std::collections::BTreeSet;
@@ -162,10 +169,29 @@ impl<K: SerializeRow> RowRef<'_, K> {
     /// }
     /// ```
     pub async fn read<T: TypedRow>(&self) -> Result<Versions<T>, TableError> {
-        if self.table.options.is_edits_only {
-            return Box::pin(RowEditor::open::<T, K>(self).await?.read()).await;
-        }
-        RowAccess::typed::<T, K>(self).await?.read().await
+        Box::pin(RowEditor::open::<T, K>(self).await?.read()).await
+    }
+
+    /// Reads the row, and [merges](TableRef::merge) its versions. Returns `None` if it is missing.
+    ///
+    /// ```no_run
+    /// use starling_driver::{DeserializeRow, SerializeRow, Session, TableError};
+    ///
+    /// #[derive(DeserializeRow, SerializeRow)]
+    /// #[scylla(crate = starling_driver::scylla)]
+    /// struct Profile {
+    ///     name: String,
+    /// }
+    ///
+    /// async fn example(session: &Session) -> Result<(), TableError> {
+    ///     if let Some(it) = session.table("shop.profiles").key((7,)).get::<Profile>().await? {
+    ///         println!("{}", it.name);
+    ///     }
+    ///     Ok(())
+    /// }
+    /// ```
+    pub async fn get<T: TypedRow>(&self) -> Result<Option<T>, TableError> {
+        self.table.merge(self.read().await?).await
     }
 
     /// Writes a value that replaces the versions covered by `seen`. Returns the row's versions on
@@ -173,7 +199,11 @@ impl<K: SerializeRow> RowRef<'_, K> {
     ///
     /// With [`Context::nothing`] the write replaces nothing in a siblings table. In a merge table
     /// it replaces all earlier values of its columns. A causal session accepts only its latest
-    /// context for the row ([`TableError::Outdated`]).
+    /// context for the row ([`TableError::Outdated`]). A last-write-wins table takes only the empty
+    /// context. Its row is read first, so that the write gets a later timestamp than its values.
+    ///
+    /// All columns of the type are written, with the handle's TTL or else the table's default. Use
+    /// [`RowRef::change`] to edit a part of a row.
     ///
     /// ```no_run
     /// use starling_driver::{DeserializeRow, SerializeRow, Session, TableError};
@@ -199,14 +229,14 @@ impl<K: SerializeRow> RowRef<'_, K> {
         value: &T,
         seen: &Context,
     ) -> Result<Versions<T>, TableError> {
-        RowAccess::typed::<T, K>(self).await?.write(value, seen).await
+        Box::pin(RowEditor::open::<T, K>(self).await?.write(value, seen)).await
     }
 
     /// Deletes the versions covered by `seen`. With [`Context::nothing`] it deletes all versions
     /// that a read at the same consistency level finds.
     ///
-    /// [`TableRef::edits_only`] refuses the empty context, which a sloppy read can return. The
-    /// exception is a last-write-wins table, which has no other.
+    /// The context of a sloppy read that has reached no replica is refused. A sloppy handle also
+    /// refuses the empty context.
     ///
     /// ```no_run
     /// use starling_driver::{Context, Session, TableError};
@@ -219,13 +249,8 @@ impl<K: SerializeRow> RowRef<'_, K> {
     /// }
     /// ```
     pub async fn delete(&self, seen: &Context) -> Result<Removal, TableError> {
-        let mut row = RowAccess::untyped(self).await?;
-        let (context, left) = if self.table.options.is_edits_only {
-            Box::pin(RowEditor::new::<()>(row).await?.delete(seen)).await?
-        } else {
-            row.delete(seen).await?
-        };
-        Ok(Removal { context, left })
+        let editor = RowEditor::new::<()>(RowAccess::untyped(self).await?).await?;
+        Box::pin(editor.delete(seen)).await
     }
 
     /// Adds `amount` to a counter exactly once, and retries for up to 30 seconds. `counter` is the
@@ -248,7 +273,7 @@ impl<K: SerializeRow> RowRef<'_, K> {
     /// async fn example(session: &Session) -> Result<(), TableError> {
     ///     let home = session.table("site.hits").key(("/",));
     ///     home.increment("n", 1).await?;
-    ///     let hits = home.read::<Hits>().await?.newest().map_or(0, |hits| hits.n);
+    ///     let hits = home.get::<Hits>().await?.map_or(0, |hits| hits.n);
     ///     println!("{hits} hits");
     ///     Ok(())
     /// }
@@ -257,76 +282,19 @@ impl<K: SerializeRow> RowRef<'_, K> {
         RowAccess::untyped(self).await?.increment(counter, amount).await
     }
 
-    /// Reads the row, merges its versions with `merge`, and writes the result in their place. If
-    /// there are concurrent writes, it repeats with random backoff, for up to eight attempts in
-    /// total.
+    /// Reads the row, merges its versions with the handle's [rules](TableRef::rules), applies
+    /// `change` once, and writes only the edited columns, elements, fields and list appends.
     ///
-    /// After a race, `merge` is called again with all current versions, including its own earlier
-    /// result. It must therefore be idempotent (a join). Adding an element to a set is fine, but
-    /// incrementing a counter is not: use [`RowRef::change`] for that.
-    ///
-    /// The result has more than one version only if other clients kept writing. No data is lost in
-    /// that case.
-    ///
-    /// On a merge table, `merge` is called once. The elements that concurrent writers add to sets
-    /// and maps all remain. Of concurrent values of another column, the server shows one and lists
-    /// the others in `conflicts()`.
+    /// - A missing row starts as nulls. Every field must accept null, because an edit can outlive a
+    ///   concurrent delete.
+    /// - The edit expires with its row, unless the handle has a [TTL](TableRef::ttl).
+    /// - In a siblings table, it also writes the columns in which the versions differ. It fails if
+    ///   the type lacks one of them, or if it edits only static columns with siblings.
+    /// - After a read that was [sloppy](TableRef::sloppy) or needed stand-ins, it fails unless it
+    ///   only adds to sets or appends to lists.
     ///
     /// # Errors
-    /// Transient errors are retried if nothing was written. If a write may have been applied, the
-    /// error is returned and says so. It is safe to call this method again, because `merge` is a
-    /// join.
-    ///
-    /// ```no_run
-    /// use std::collections::BTreeSet;
-    ///
-    /// use starling_driver::{DeserializeRow, SerializeRow, Session, TableError, Versions};
-    ///
-    /// #[derive(DeserializeRow, SerializeRow)]
-    /// #[scylla(crate = starling_driver::scylla)]
-    /// struct Tags {
-    ///     tags: BTreeSet<String>,
-    /// }
-    ///
-    /// async fn example(session: &Session) -> Result<(), TableError> {
-    ///     let photo = session.table("album.photos").key((7,));
-    ///     photo
-    ///         .update(|siblings: Versions<Tags>| {
-    ///             let mut tags: BTreeSet<_> =
-    ///                 siblings.into_iter().flat_map(|it| it.tags).collect();
-    ///             tags.insert("sea".to_owned());
-    ///             Tags { tags }
-    ///         })
-    ///         .await?;
-    ///     Ok(())
-    /// }
-    /// ```
-    pub async fn update<T: TypedRow>(
-        &self,
-        mut merge: impl FnMut(Versions<T>) -> T,
-    ) -> Result<Versions<T>, TableError> {
-        let mut place = RowAccess::typed::<T, K>(self).await?;
-        if self.table.options.is_edits_only {
-            return Err(
-                place.refused("update() writes whole rows: with edits_only(), use change()")
-            );
-        }
-        let first = update::read(&mut place).await?;
-        let context = first.context().clone();
-        let value = merge(first);
-        update::settle(&mut place, value, context, merge).await
-    }
-
-    /// Reads the row, resolves its versions, applies `change` once, and writes the result.
-    ///
-    /// With [`TableRef::edits_only`], it writes only the edit, and a missing row starts as nulls.
-    /// It retries transient errors, and repeats a write of unknown outcome where that is safe.
-    ///
-    /// Otherwise it writes all columns, which can undo a concurrent edit, and a missing row starts
-    /// as `T::default()`. After a race, it resolves the siblings again like [`RowRef::update`]. On
-    /// a merge table, it never calls the resolver.
-    ///
-    /// # Errors
+    /// Transient errors are retried, and a write of unknown outcome is repeated where that is safe.
     /// After [`TableError::may_have_applied`], another call can apply the change twice.
     ///
     /// ```no_run
@@ -334,7 +302,7 @@ impl<K: SerializeRow> RowRef<'_, K> {
     ///
     /// // CREATE TABLE shop.carts (who text PRIMARY KEY, items set<text>, address text)
     /// //     WITH conflict = 'merge' AND sloppy_quorum = true
-    /// #[derive(Default, DeserializeRow, SerializeRow)]
+    /// #[derive(DeserializeRow, SerializeRow)]
     /// #[scylla(crate = starling_driver::scylla)]
     /// struct Cart {
     ///     items: resolve::CausalSet<String>,
@@ -342,37 +310,25 @@ impl<K: SerializeRow> RowRef<'_, K> {
     /// }
     ///
     /// async fn example(session: &Session) -> Result<(), TableError> {
-    ///     let cart = session.table("shop.carts").edits_only().sloppy().key(("alice",));
-    ///     let add = |cart: &mut Cart| cart.items.insert("tea".to_owned());
-    ///     cart.change(resolve::newest(), add).await?;
+    ///     let cart = session.table("shop.carts").key(("alice",));
+    ///     cart.change(|cart: &mut Cart| cart.items.insert("tea".to_owned())).await?;
     ///     Ok(())
     /// }
     /// ```
-    pub async fn change<T: TypedRow + Default, R>(
+    pub async fn change<T: TypedRow, R>(
         &self,
-        resolver: impl Resolve<T>,
         change: impl FnOnce(&mut T) -> R,
     ) -> Result<Versions<T>, TableError> {
-        if self.table.options.is_edits_only {
-            let editor = RowEditor::open::<T, K>(self).await?;
-            return Box::pin(editor.change(None, resolver, change)).await;
-        }
-        let mut place = RowAccess::typed::<T, K>(self).await?;
-        let first: Versions<T> = update::read(&mut place).await?;
-        let context = first.context().clone();
-        let resolve = |versions: Versions<T>| versions.resolve(&resolver).unwrap_or_default();
-        let mut value = resolve(first);
-        change(&mut value);
-        update::settle(&mut place, value, context, resolve).await
+        Box::pin(RowEditor::open::<T, K>(self).await?.change(None, change)).await
     }
 
-    /// Like [`RowRef::change`] with [`TableRef::edits_only`], but replaces only the values that an
-    /// earlier read has returned with the context `seen`. Later values remain as concurrent ones.
+    /// Like [`RowRef::change`], but replaces only the values that an earlier read has returned with
+    /// the context `seen`. Later values remain as concurrent ones.
     ///
     /// `change` gets the current row, so a web form must assign only what its user has changed.
     ///
     /// ```no_run
-    /// use starling_driver::{Context, DeserializeRow, SerializeRow, Session, resolve};
+    /// use starling_driver::{Context, DeserializeRow, SerializeRow, Session};
     ///
     /// #[derive(DeserializeRow, SerializeRow)]
     /// #[scylla(crate = starling_driver::scylla)]
@@ -382,19 +338,18 @@ impl<K: SerializeRow> RowRef<'_, K> {
     ///
     /// async fn submit(session: &Session, hidden: &str) -> Result<(), Box<dyn std::error::Error>> {
     ///     let seen: Context = hidden.parse()?;
-    ///     let cart = session.table("shop.carts").edits_only().key(("alice",));
+    ///     let cart = session.table("shop.carts").key(("alice",));
     ///     let edit = |cart: &mut Cart| cart.address = Some("home".to_owned());
-    ///     cart.change_since(&seen, resolve::newest(), edit).await?;
+    ///     cart.change_since(&seen, edit).await?;
     ///     Ok(())
     /// }
     /// ```
     pub async fn change_since<T: TypedRow, R>(
         &self,
         seen: &Context,
-        resolver: impl Resolve<T>,
         change: impl FnOnce(&mut T) -> R,
     ) -> Result<Versions<T>, TableError> {
         let editor = RowEditor::open::<T, K>(self).await?;
-        Box::pin(editor.change(Some(seen), resolver, change)).await
+        Box::pin(editor.change(Some(seen), change)).await
     }
 }

@@ -1,4 +1,4 @@
-//! Resolves a table name and a key to a row, and executes that row's reads and writes.
+//! Resolves a table name and a key to a row, and sends that row's requests.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -10,17 +10,16 @@ use scylla::serialize::row::SerializeRow;
 use types::Consistency;
 use uuid::Uuid;
 
-use super::cells::{Cells, cells, key_cells};
+use super::cells::key_cells;
 use super::handle::{RowRef, TableRef};
 use super::options::WriteOptions;
+use super::rules::Rules;
 use super::shape::{Shape, short_name};
-use super::statements::{Statement, Statements, WriteForm, write_text};
-use super::stored::{self, Unreadable};
+use super::statements::{Statement, Statements};
 use super::{KeyCells, TableError, TypedRow};
 use crate::causal::RowGuard;
-use crate::{
-    ConflictMode, Context, ExecuteError, Increment, IncrementError, Request, Session, Versions,
-};
+use crate::values::Values;
+use crate::{Context, ExecuteError, Increment, IncrementError, Request, Session};
 
 /// One row of one table, with the statements for one Rust type. In a causal session it also holds
 /// the row's lock and latest context.
@@ -29,6 +28,7 @@ pub(super) struct RowAccess<'s> {
     pub(super) statements: Arc<Statements>,
     pub(super) level: Option<Consistency>,
     pub(super) options: WriteOptions,
+    pub(super) rules: Rules,
     pub(super) key: KeyCells,
     pub(super) seen: RowGuard,
     /// The node that has just responded, and so is the least likely to stall the next request.
@@ -66,68 +66,11 @@ impl<'s> RowAccess<'s> {
             statements,
             level: row.table.level,
             options: row.table.options,
+            rules: row.table.rules.clone(),
             key,
             seen,
             coordinator: Mutex::default(),
         })
-    }
-
-    /// Reads the row. Never returns an older state than the session has seen.
-    pub(super) async fn read<T: TypedRow>(&mut self) -> Result<Versions<T>, TableError> {
-        if let Some(seen) = self.seen.context() {
-            return self.read_after(&seen).await;
-        }
-        let values = self.key_values().collect();
-        let answer = self.ask(&self.statements.read, values, true).await;
-        self.read_answer(answer.map_err(|source| self.read_failed(source))?, false)
-    }
-
-    /// Reads a state of the row that includes everything that `seen` covers.
-    pub(super) async fn read_after<T: TypedRow>(
-        &mut self,
-        seen: &Context,
-    ) -> Result<Versions<T>, TableError> {
-        let values = self.key_values().chain([Some(seen.bytes())]).collect();
-        let answer = self.ask(&self.statements.read_after, values, true).await;
-        self.read_answer(answer.map_err(|source| self.read_failed(source))?, false)
-    }
-
-    /// Replaces the versions that `seen` covers with a value.
-    pub(super) async fn write<T: TypedRow>(
-        &mut self,
-        value: &T,
-        seen: &Context,
-    ) -> Result<Versions<T>, TableError> {
-        self.check_current(seen)?;
-        if self.options.is_sloppy && seen.is_nothing() {
-            return Err(self.refused("the context is empty: read the row without sloppy()"));
-        }
-        let context = (!seen.is_nothing()).then(|| seen.bytes());
-        let has_clause = context.is_some() || self.needs_null_context().await?;
-        let (using, attributes) = self.options.using(has_clause.then_some(("CONTEXT", context)));
-        let values = self.write_values(value, attributes)?;
-        let Statements { write, write_over, shape, quoted_table, .. } = self.statements.as_ref();
-        let expiring = self.options.ttl_s.map(|_| write_text(shape, quoted_table, &using));
-        let expiring = expiring.map(|text| self.statements.cached(text));
-        let usual = if has_clause { write_over } else { write };
-        let statement = expiring.as_deref().unwrap_or(usual);
-        let answer = self.ask(statement, values, false).await;
-        self.read_answer(answer.map_err(|source| self.write_failed(source))?, true)
-    }
-
-    /// Deletes the versions that `seen` covers, or all versions if `seen` is empty.
-    pub(super) async fn delete(&mut self, seen: &Context) -> Result<(Context, usize), TableError> {
-        self.check_current(seen)?;
-        let Statements { delete, delete_over, .. } = self.statements.as_ref();
-        let statement = if seen.is_nothing() { delete } else { delete_over };
-        let context = (!seen.is_nothing()).then(|| Some(seen.bytes()));
-        let values = context.into_iter().chain(self.key_values()).collect();
-        let answer = self.ask(statement, values, false).await;
-        let answer = answer.map_err(|source| self.write_failed(source))?;
-        let (context, left) =
-            stored::remains(answer).map_err(|error| self.unreadable::<()>(error, true))?;
-        self.seen.saw(&context);
-        Ok((context, left))
     }
 
     /// Adds to a counter exactly once.
@@ -171,23 +114,12 @@ impl<'s> RowAccess<'s> {
 
     pub(super) async fn ask(
         &self,
-        statement: &Statement,
-        values: Cells,
-        is_idempotent: bool,
-    ) -> Result<QueryResult, ExecuteError> {
-        self.ask_at(self.level, statement, values, is_idempotent).await
-    }
-
-    pub(super) async fn ask_at(
-        &self,
         level: Option<Consistency>,
         statement: &Statement,
-        values: Cells,
+        values: Values,
         is_idempotent: bool,
     ) -> Result<QueryResult, ExecuteError> {
-        let prepared = statement.prepared(self.session).await?;
-        let request = prepared.bind_raw(values);
-        let request = request.map_err(|error| ExecuteError::Unsent { why: error.to_string() })?;
+        let request = statement.prepared(self.session).await?.request(values);
         let request = if is_idempotent { request.idempotent() } else { request };
         let mut request = level.into_iter().fold(request, Request::at);
         // After an error, the next attempt may use any node.
@@ -197,63 +129,12 @@ impl<'s> RowAccess<'s> {
         Ok(answer)
     }
 
-    /// Whether a write that has seen nothing must say so. A siblings table refuses an UPDATE of a
-    /// live row otherwise. In a merge table, only a write without the clause replaces the values.
-    async fn needs_null_context(&self) -> Result<bool, TableError> {
-        if self.statements.form == WriteForm::Insert {
-            return Ok(false);
-        }
-        let (mode, _) = Box::pin(self.statements.conflict_options(self.session)).await?;
-        Ok(mode == ConflictMode::Siblings)
-    }
-
     fn coordinator(&self) -> MutexGuard<'_, Option<Uuid>> {
         self.coordinator.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn key_values(&self) -> impl Iterator<Item = Option<Bytes>> + use<'_, 's> {
         self.key.0.iter().cloned().map(Some)
-    }
-
-    /// Returns the bind values of a write, in the order that its [`WriteForm`] requires.
-    fn write_values<T: TypedRow>(&self, value: &T, using: Cells) -> Result<Cells, TableError> {
-        let shape = &self.statements.shape;
-        let unfit = |why| self.unfit::<T>(why);
-        if let Some(counter) = shape.mapped_counter() {
-            let why = format!("only increment() changes the counter {counter}: omit its field");
-            return Err(unfit(why));
-        }
-        let named = cells(value, &shape.named).map_err(unfit)?;
-        let mut regular = Vec::with_capacity(named.len());
-        for (column, cell) in shape.named.iter().zip(named) {
-            match shape.place_in_key(column.name()) {
-                None => regular.push(cell),
-                Some(place) if cell.as_ref() == Some(&self.key.0[place]) => {}
-                Some(_) => {
-                    return Err(TableError::AnotherKey { column: column.name().to_owned() });
-                }
-            }
-        }
-        Ok(match self.statements.form {
-            WriteForm::Insert => self.key_values().chain(regular).chain(using).collect(),
-            WriteForm::Update if regular.is_empty() => {
-                return Err(unfit("it has no column to write".to_owned()));
-            }
-            WriteForm::Update => {
-                using.into_iter().chain(regular).chain(self.key_values()).collect()
-            }
-        })
-    }
-
-    fn read_answer<T: TypedRow>(
-        &mut self,
-        answer: QueryResult,
-        was_written: bool,
-    ) -> Result<Versions<T>, TableError> {
-        let versions = stored::versions(answer);
-        let versions = versions.map_err(|error| self.unreadable::<T>(error, was_written))?;
-        self.seen.saw(versions.context());
-        Ok(versions)
     }
 
     pub(super) fn read_failed(&self, source: ExecuteError) -> TableError {
@@ -273,8 +154,9 @@ impl<'s> RowAccess<'s> {
         TableError::Type { table, type_name: short_name::<T>(), why }
     }
 
-    pub(super) fn unreadable<T>(&self, error: Unreadable, was_written: bool) -> TableError {
-        error.of_table::<T>(&self.statements.table, was_written)
+    pub(super) fn unreadable<T>(&self, why: String, was_written: bool) -> TableError {
+        let table = self.statements.table.clone();
+        TableError::Value { table, type_name: short_name::<T>(), why, was_written }
     }
 }
 

@@ -12,9 +12,8 @@ use scylla::serialize::row::SerializeRow;
 use super::cells::key_cells;
 use super::edits::Layout;
 use super::place::statements_of;
-use super::shape::Shape;
-use super::statements::{Statements, quote, selectors};
-use super::stored::{self, Unreadable};
+use super::shape::{Shape, short_name};
+use super::statements::{Statements, quote};
 use super::{TableError, TableRef, TypedRow};
 use crate::stream::decode_page;
 use crate::{ExecuteError, Request, RowStream, Versions};
@@ -58,8 +57,6 @@ pub struct RangeRef<'s> {
 }
 
 type Key<'s> = Box<dyn SerializeRow + Send + Sync + 's>;
-
-type Decode<V> = fn(QueryResult, Option<&Layout>) -> Result<Vec<V>, Unreadable>;
 
 struct Bound<'s> {
     operator: &'static str,
@@ -107,52 +104,53 @@ impl<'s> RangeRef<'s> {
         Self { page_rows: Some(rows), ..self }
     }
 
-    /// Reads the versions of each row of a siblings table or a merge table. Their context can be
+    /// Reads the versions of each row. [`TableRef::merge`] merges them, and their context can be
     /// used to [write](crate::RowRef::write) the row. Give `T` fields for the key columns to tell
     /// the rows apart.
     pub fn versions<T: TypedRow>(self) -> RowStream<'s, Versions<T>> {
-        self.stream::<T, _>(true, |page, layout| {
-            let mut rows = match layout {
-                Some(layout) => layout.page(page)?,
-                None => stored::rows(page)?,
-            };
-            rows.retain(|versions| !versions.is_empty());
-            Ok(rows)
-        })
-    }
-
-    /// Reads the values without contexts, from a table of any conflict mode. Each sibling is a
-    /// value of its own.
-    pub fn values<T: TypedRow>(self) -> RowStream<'s, T> {
-        self.stream::<T, _>(false, |page, _| decode_page(page).map_err(Unreadable::BadResponse))
-    }
-
-    /// Selects the columns of `T`, and decodes each page.
-    fn stream<T: TypedRow, V: Send + 's>(
-        self,
-        has_contexts: bool,
-        decode: Decode<V>,
-    ) -> RowStream<'s, V> {
         let open = async move {
             let statements = statements_of::<T>(&self.table, Shape::of::<T>).await?;
-            let mut layout = None;
-            let selectors = if !has_contexts {
-                names(&statements.shape.named).collect::<Vec<_>>().join(", ")
-            } else if self.table.options.is_edits_only {
-                let loaded = Layout::of::<T>(self.table.session, &statements).await?;
-                layout.insert(loaded).selectors.clone()
-            } else {
-                selectors(&statements.shape)
-            };
-            let request = self.request(&statements, &selectors).await?;
-            Ok::<_, TableError>(RowStream::paged(self.table.session.pages(request), move |page| {
-                let table = &statements.table;
-                let failed = |source| TableError::Read { table: table.clone(), source };
-                decode(page.map_err(failed)?, layout.as_deref())
-                    .map_err(|error| error.of_table::<T>(table, false))
+            let layout = Layout::of::<T>(self.table.session, &statements).await?;
+            let reads_hidden = self.table.rules.are_for::<T>();
+            let request = self.request(&statements, layout.selectors(reads_hidden)).await?;
+            Ok::<_, TableError>(self.stream::<T, _>(&statements, request, move |page| {
+                let mut rows = layout.page(page, reads_hidden)?;
+                rows.retain(|versions| !versions.is_empty());
+                Ok(rows)
             }))
         };
         RowStream::new(open.try_flatten_stream())
+    }
+
+    /// Reads the values without contexts. Each sibling is a value of its own.
+    pub fn values<T: TypedRow>(self) -> RowStream<'s, T> {
+        let open = async move {
+            let statements = statements_of::<T>(&self.table, Shape::of::<T>).await?;
+            let selectors = names(&statements.shape.named).collect::<Vec<_>>().join(", ");
+            let request = self.request(&statements, &selectors).await?;
+            Ok::<_, TableError>(self.stream::<T, _>(&statements, request, decode_page))
+        };
+        RowStream::new(open.try_flatten_stream())
+    }
+
+    /// Decodes each page of a request for the columns of `T`.
+    fn stream<T, V: Send + 's>(
+        &self,
+        statements: &Statements,
+        request: Request,
+        decode: impl Fn(QueryResult) -> Result<Vec<V>, String> + Send + 's,
+    ) -> RowStream<'s, V> {
+        let table = statements.table.clone();
+        let type_name = short_name::<T>();
+        RowStream::paged(self.table.session.pages(request), move |page| {
+            let page = page.map_err(|source| TableError::Read { table: table.clone(), source })?;
+            decode(page).map_err(|why| TableError::Value {
+                table: table.clone(),
+                type_name,
+                why,
+                was_written: false,
+            })
+        })
     }
 
     async fn request(

@@ -76,11 +76,6 @@ impl Shape {
         self.key.iter().position(|column| column.name() == name)
     }
 
-    /// Returns the name of a counter that the type maps.
-    pub(super) fn mapped_counter(&self) -> Option<&str> {
-        self.named.iter().find(|column| is_counter(column.typ())).map(ColumnSpec::name)
-    }
-
     /// Whether the table has a counter with this name.
     pub(super) fn has_counter(&self, name: &str) -> bool {
         self.all.iter().any(|(column, kind)| column == name && is_counter(kind))

@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use driver::scylla::policies::load_balancing::DefaultPolicy;
 use driver::scylla::policies::speculative_execution::SimpleSpeculativeExecutionPolicy;
-use driver::{Request, Session, resolve};
+use driver::{Request, Session};
 use futures::future::{join_all, try_join_all};
 use harness::Consistency::{LocalOne, LocalQuorum, LocalSerial, Quorum};
 use harness::{Cluster, admin};
@@ -57,7 +57,7 @@ async fn local_levels_use_the_data_center_of_the_first_contact_that_responds() -
     let people = session.table("app.people").at(LocalQuorum).sloppy();
     let change = async |key: u8| {
         let row = people.key((key.to_string(),));
-        Box::pin(row.change(resolve::newest(), |it: &mut Person| it.age = Some(-1))).await
+        Box::pin(row.change(|it: &mut Person| it.tags.insert("west".to_owned()))).await
     };
     for changed in join_all((0..KEYS).map(&change)).await {
         ensure!(changed.as_ref().is_err_and(driver::TableError::is_passing), "{changed:?}");
@@ -69,8 +69,8 @@ async fn local_levels_use_the_data_center_of_the_first_contact_that_responds() -
 
 async fn send_each_kind(session: &Session, who: String) -> Result<()> {
     let key = (who,);
-    let row = session.table("app.people").edits_only().key(key.clone());
-    Box::pin(row.change(resolve::newest(), |it: &mut Person| it.age = Some(1))).await?;
+    let row = session.table("app.people").key(key.clone());
+    Box::pin(row.change(|it: &mut Person| it.age = Some(1))).await?;
     Box::pin(session.table("app.hits").key(key.clone()).increment("n", 1)).await?;
     let write = session.prepare("INSERT INTO app.people (who, age) VALUES (?, 2)").await?;
     session.execute_batch(vec![write.bind_values(&key)?]).await?;

@@ -1,9 +1,11 @@
-//! Handles with `edits_only`, `sloppy` and `ttl`.
+//! What `change` writes, with and without rules and `sloppy`.
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use driver::resolve::{self, CausalSet, newest};
+use driver::resolve::{self, CausalSet};
 use driver::{Context, DeserializeRow, RowRef, SerializeRow, Session, TableError};
 use futures::FutureExt as _;
 use harness::{Client, Cluster, Consistency, wait};
@@ -12,9 +14,9 @@ use scylla::{DeserializeValue, SerializeValue};
 use super::Note;
 
 #[derive(Debug, Clone, Default, PartialEq, DeserializeValue, SerializeValue)]
-struct Size {
-    width: Option<i32>,
-    height: Option<i32>,
+pub(super) struct Size {
+    pub(super) width: Option<i32>,
+    pub(super) height: Option<i32>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, DeserializeRow, SerializeRow)]
@@ -34,6 +36,7 @@ struct Order {
 struct Tags {
     #[scylla(default_when_null)]
     tags: BTreeSet<i32>,
+    visits: Option<i32>,
 }
 
 type OrderRef<'s> = RowRef<'s, (i32, i32)>;
@@ -53,6 +56,7 @@ async fn a_change_writes_only_its_edit() -> Result<()> {
              WITH conflict = '{mode}'"
         ))?;
         concurrent_edits_stay(&session, &mut client, mode).await.context(mode)?;
+        edits_of_two_columns_both_survive(&session, mode).await.context(mode)?;
         written_values_expire(&session, &mut client, mode).await.context(mode)?;
         a_prompt_consumer_is_not_undone(&session, &mut client, mode).await.context(mode)?;
     }
@@ -71,7 +75,7 @@ async fn concurrent_edits_stay(session: &Session, client: &mut Client, mode: &st
     assert_eq!(get(&row).await?, Order::default(), "an empty edit creates the row");
     let seen = change(&row, |it| it.shared = Some(6)).await?;
     if mode != "lww" {
-        row.change_since(&seen, newest(), |it: &mut Order| it.shared = Some(5)).await?;
+        row.change_since(&seen, |it: &mut Order| it.shared = Some(5)).await?;
     }
     change(&row, |it| it.shared = Some(7)).await?;
     let other = format!(
@@ -85,7 +89,8 @@ async fn concurrent_edits_stay(session: &Session, client: &mut Client, mode: &st
         it.size.height = Some(2);
     };
     change(&row, edit).await?;
-    let mut found = get(&row).await?;
+    // In a siblings table, the other write stays as an older sibling.
+    let mut found = row.read::<Order>().await?.into_iter().next().context("the row is missing")?;
     found.steps.sort_unstable();
     let both = Order {
         note: Some("theirs".to_owned()),
@@ -99,17 +104,36 @@ async fn concurrent_edits_stay(session: &Session, client: &mut Client, mode: &st
     Ok(())
 }
 
+async fn edits_of_two_columns_both_survive(session: &Session, mode: &str) -> Result<()> {
+    let row = order(session, mode, 5);
+    change(&row, |_| ()).await?;
+    let has_read = Cell::new(false);
+    // The statement of this edit is new, so it is prepared before it is sent.
+    let mut second = Box::pin(change(&row, |it| {
+        has_read.set(true);
+        it.size.width = Some(2);
+    }));
+    while !has_read.get() {
+        ensure!(second.as_mut().now_or_never().is_none(), "the edit has not waited");
+        tokio::task::yield_now().await;
+    }
+    change(&row, |it| it.note = Some("first".to_owned())).await?;
+    second.await?;
+    let versions = row.read::<Order>().await?;
+    ensure!(versions.iter().any(|it| it.note.is_some()), "{versions:?}");
+    ensure!(versions.iter().any(|it| it.size.width.is_some()), "{versions:?}");
+    ensure!(mode == "siblings" || versions.len() == 1, "{versions:?}");
+    Ok(())
+}
+
 async fn written_values_expire(session: &Session, client: &mut Client, mode: &str) -> Result<()> {
     let table = session.table(format!("app.{mode}"));
-    let brief = table.clone().edits_only().ttl(1_000).key((2, 0));
-    change(&brief, |it| it.note = Some("brief".to_owned())).await?;
-    change(&order(session, mode, 2), |it| it.steps.push(1)).await?;
+    change(&table.clone().ttl(1_000).key((2, 0)), |it| it.note = Some("brief".to_owned())).await?;
+    change(&order(session, mode, 2), |it| it.size.width = Some(1)).await?;
     let select = format!("SELECT ttl(note) FROM app.{mode} WHERE k = 2 AND c = 0");
     ensure!((1..=1_000).contains(&client.rows(&select)?.integer_at(0, 0)?));
-    if mode != "lww" {
-        change(&table.ttl(9_000).key((2, 0)), |_| ()).await?;
-        ensure!(client.rows(&select)?.integer_at(0, 0)? > 1_000, "a whole row is renewed");
-    }
+    change(&table.ttl(9_000).key((2, 0)), |_| ()).await?;
+    ensure!(client.rows(&select)?.integer_at(0, 0)? > 1_000, "a whole row is renewed");
     Ok(())
 }
 
@@ -160,51 +184,50 @@ async fn rules_get_hidden_values(session: &Session) -> Result<()> {
             it.amounts.insert(1, value);
             it.size.width = Some(value);
         };
-        row.change_since(&form.to_string().parse()?, newest(), edit).await?;
+        row.change_since(&form.to_string().parse()?, edit).await?;
     }
-    let rules = || resolve::columns().column(|it: &mut Order| &mut it.note, resolve::greatest);
+    assert_eq!(row.read::<Order>().await?.len(), 1, "without rules, the shown values count");
+    let rules = resolve::columns().column(|it: &mut Order| &mut it.note, resolve::greatest);
+    let table = session.table("app.merge").rules(rules);
     let edit = |it: &mut Order| {
         assert_eq!((it.note.as_deref(), it.amounts[&1]), (Some("9"), 1));
         it.size.height = Some(5);
     };
-    let left: Vec<_> = row.change(rules(), edit).await?.into_iter().collect();
+    let left: Vec<_> = table.key((3, 0)).change(edit).await?.into_iter().collect();
     assert_eq!(left[0].note.as_deref(), Some("1"), "the rule's result is not written");
     assert_eq!(left[1].amounts, [(0, 0), (1, 9)].into());
     assert_eq!(left[1].size, Size { width: Some(9), height: Some(5) });
-    let range = session.table("app.merge").edits_only().partition((3,));
+    let range = table.partition((3,));
     ensure!(range.versions::<Order>().all().await?[0].iter().eq(&left));
 
     // A null hides the only value of this row.
     let row = order(session, "merge", 4);
     let form = change(&row, |it| it.note = Some("old".to_owned())).await?;
     change(&row, |it| it.note = Some("new".to_owned())).await?;
-    row.change_since(&form, newest(), |it: &mut Order| it.note = None).await?;
-    let resolved = row.read::<Order>().await?.resolve(&rules());
+    row.change_since(&form, |it: &mut Order| it.note = None).await?;
+    let resolved = table.key((4, 0)).get::<Order>().await?;
     assert_eq!(resolved.and_then(|it| it.note).as_deref(), Some("new"));
     Ok(())
 }
 
 async fn siblings_are_made_to_agree(session: &Session) -> Result<()> {
-    let row = order(session, "siblings", 3);
-    let union = || resolve::union_of(|it: &mut Order| &mut it.items);
+    let union = resolve::union_of(|it: &mut Order| &mut it.items);
+    let row = session.table("app.siblings").rules(union).key((3, 0));
     for item in [1, 2] {
         let value = Order { items: CausalSet::from_iter([item]), ..Order::default() };
         row.write(&value, &Context::nothing()).await?;
     }
-    let left = row.change(union(), |it| it.steps.push(1)).await?;
+    let left = row.change(|it: &mut Order| it.steps.push(1)).await?;
     assert_eq!(left.iter().map(|it| it.items.len()).collect::<Vec<_>>(), [2]);
 
     // An assigned set removes item 1, although a concurrent version still has it.
-    row.change(union(), |it| it.items = CausalSet::from_iter([2])).await?;
+    row.change(|it: &mut Order| it.items = CausalSet::from_iter([2])).await?;
     let left = row.write(left.newest().expect("the row exists"), left.context()).await?;
-    ensure!(
-        left.is_conflict()
-            && left.clone().resolve(&union()).expect("the row exists").items.iter().eq(&[2])
-    );
+    ensure!(left.is_conflict() && get(&row).await?.items.iter().eq(&[2]));
 
     let edit = |it: &mut Order| it.items.insert(3);
     row.delete(left.context()).await?;
-    row.change_since(left.context(), union(), edit).await?;
+    row.change_since(left.context(), edit).await?;
     assert_eq!(get(&row).await?, Order { items: CausalSet::from_iter([3]), ..Order::default() });
     Ok(())
 }
@@ -239,13 +262,14 @@ async fn a_level_that_can_never_be_met_is_tried_once(
     cluster: &Cluster,
     session: &Session,
 ) -> Result<()> {
+    session.set_forming_limit(Duration::ZERO);
     let table = session.table("app.merge").at(Consistency::Two);
     let before = cluster.total("starling_client_errors_total")?;
-    for table in [table.clone(), table.clone().edits_only(), table.sloppy()] {
+    for table in [table.clone(), table.sloppy()] {
         let error = change(&table.key((1, 0)), |_| ()).await.expect_err("it fails").to_string();
         ensure!(error.contains("can never be met") && !error.contains("sloppy()"), "{error}");
     }
-    assert_eq!(cluster.total("starling_client_errors_total")? - before, 3);
+    assert_eq!(cluster.total("starling_client_errors_total")? - before, 2);
     Ok(())
 }
 
@@ -257,17 +281,15 @@ async fn unsafe_calls_are_refused(session: &Session) -> Result<()> {
         ensure!(error.to_string().contains("sloppy() needs a merge table"), "{error}");
     }
     let row = order(session, "merge", 1);
-    let deleted = row.delete(&"".parse()?).await;
+    let deleted = session.table("app.merge").sloppy().key((1, 0)).delete(&"".parse()?).await;
     ensure!(matches!(deleted, Err(TableError::Refused { .. })), "{deleted:?}");
-    let updated = row.update(|_| Order::default()).await;
-    ensure!(matches!(updated, Err(TableError::Refused { .. })), "{updated:?}");
-    let error = row.read::<Note>().await.expect_err("it is refused");
+    ensure!(row.read::<Note>().await?.len() == 1);
+    let error = row.change(|_: &mut Note| ()).await.expect_err("it is refused");
     ensure!(error.to_string().contains("needs Option or default_when_null"), "{error}");
     ensure!("tea".parse::<Context>().is_err());
     let foreign = order(session, "merge", 2).read::<Order>().await?;
     let edit = |it: &mut Order| it.note = None;
-    let error =
-        row.change_since(foreign.context(), newest(), edit).await.expect_err("it is refused");
+    let error = row.change_since(foreign.context(), edit).await.expect_err("it is refused");
     ensure!(error.is_retry_safe() && get(&row).await?.note.is_some(), "{error}");
     Ok(())
 }
@@ -277,7 +299,7 @@ async fn a_sloppy_addition_succeeds_without_any_replica() -> Result<()> {
     let mut cluster = Cluster::builder("driver-sloppy").shipped_timeouts().start()?;
     let create = |mode| {
         format!(
-            "CREATE TABLE app.{mode} (who text PRIMARY KEY, tags set<int>) \
+            "CREATE TABLE app.{mode} (who text PRIMARY KEY, tags set<int>, visits int) \
              WITH conflict = '{mode}' AND sloppy_quorum = true"
         )
     };
@@ -285,11 +307,13 @@ async fn a_sloppy_addition_succeeds_without_any_replica() -> Result<()> {
     let replica = cluster.replicas_of(b"alice")?[0];
     let contact = format!("{}:9042", cluster.addresses()[(replica + 1) % 3]);
     let session = Session::builder().contact(contact).stay().connect().await?;
-    let tables = ["app.merge", "app.siblings"].map(|name| session.table(name).edits_only());
+    let tables = ["app.merge", "app.siblings"].map(|name| {
+        let union = resolve::union_of(|it: &mut Tags| &mut it.tags);
+        session.table(name).rules(union.column(|it: &mut Tags| &mut it.visits, resolve::greatest))
+    });
     let rows = tables.clone().map(|table| table.sloppy().key(("alice",)));
-    let union = || resolve::union_of(|it: &mut Tags| &mut it.tags);
     for row in &rows {
-        row.change(union(), |it| it.tags.insert(1)).await?;
+        row.change(|it: &mut Tags| *it = Tags { tags: [1].into(), visits: Some(100) }).await?;
     }
     let form = rows[1].read::<Tags>().await?.context().clone();
     // No live node has the history of this write's context.
@@ -298,17 +322,27 @@ async fn a_sloppy_addition_succeeds_without_any_replica() -> Result<()> {
         cluster.wait_alive().unwrap();
         it.tags.insert(2)
     };
-    rows[0].change(union(), across).await?;
-    let error = tables[1].key(("alice",)).change(union(), |_| ()).await.unwrap_err();
+    rows[0].change(across).await?;
+    let error = tables[1].key(("alice",)).change(|_: &mut Tags| ()).await.unwrap_err();
     ensure!(error.to_string().contains("sloppy()"), "{error}");
-    let left = rows[1].change(union(), |it| it.tags.insert(2)).await?;
+    let unread = rows[1].read::<Tags>().await?.context().clone();
+    let left = rows[1].change(|it: &mut Tags| it.tags.insert(2)).await?;
     ensure!(left.warnings().iter().any(|it| it.contains("counts as empty")), "{left:?}");
     // The stand-in's row lacks what the form has shown, so it must not replace that.
-    let removal = rows[1].change_since(&form, union(), |it| it.tags.remove(&1)).await;
-    ensure!(matches!(removal, Err(TableError::Refused { .. })), "{removal:?}");
-    rows[1].change_since(&form, union(), |it| it.tags.insert(2)).await?;
+    let removal = rows[1].change_since(&form, |it: &mut Tags| it.tags.remove(&1)).await;
+    ensure!(matches!(removal, Err(TableError::Unavailable { .. })), "{removal:?}");
+    rows[1].change_since(&form, |it: &mut Tags| it.tags.insert(2)).await?;
+    for (row, table) in rows.iter().zip(&tables) {
+        let counted = row.change(visit).await;
+        ensure!(matches!(counted, Err(TableError::Unavailable { .. })), "{counted:?}");
+        let renewing = table.clone().sloppy().ttl(60).key(("alice",));
+        let renewed = renewing.change(|it: &mut Tags| it.tags.insert(3)).await;
+        ensure!(matches!(renewed, Err(TableError::Unavailable { .. })), "{renewed:?}");
+    }
 
     cluster.bring_up_all()?;
+    let deleted = tables[1].key(("alice",)).delete(&unread).await;
+    ensure!(matches!(deleted, Err(TableError::Refused { .. })), "{deleted:?}");
     for table in ["merge", "siblings"] {
         harness::cluster::settle("the handoff", || {
             let mut client = cluster.nodes()[replica].client()?;
@@ -323,14 +357,45 @@ async fn a_sloppy_addition_succeeds_without_any_replica() -> Result<()> {
     cluster.finish()
 }
 
+/// Two of three replicas are down, so a quorum needs a stand-in, although no handle is sloppy.
+#[tokio::test]
+async fn after_a_read_with_stand_ins_a_change_only_adds() -> Result<()> {
+    let mut cluster = Cluster::builder("driver-stand-ins").nodes(5).shipped_timeouts().start()?;
+    let modes = ["siblings", "merge", "lww"];
+    let creates = modes.map(|mode| {
+        format!(
+            "CREATE TABLE app.{mode} (who text PRIMARY KEY, tags set<int>, visits int) \
+             WITH conflict = '{mode}' AND sloppy_quorum = true AND sloppy_reads = true"
+        )
+    });
+    cluster.define_app(3, &creates.each_ref().map(String::as_str))?;
+    let replicas = cluster.replicas_of(b"alice")?;
+    let contact = format!("{}:9042", cluster.addresses()[replicas[0]]);
+    let session = Session::builder().contact(contact).stay().connect().await?;
+    replicas[1..].iter().try_for_each(|replica| cluster.take_down(*replica))?;
+    for mode in modes {
+        let row = session.table(format!("app.{mode}")).key(("alice",));
+        let counted = row.change(visit).await;
+        ensure!(matches!(counted, Err(TableError::Unavailable { .. })), "{mode}: {counted:?}");
+        row.change(|it: &mut Tags| it.tags.insert(1)).await?;
+        let found = row.get::<Tags>().await?.context("the row is missing")?;
+        assert_eq!((found.tags, found.visits), ([1].into(), None));
+    }
+    cluster.finish()
+}
+
+fn visit(row: &mut Tags) {
+    *row.visits.get_or_insert(0) += 1;
+}
+
 fn order<'s>(session: &'s Session, mode: &str, k: i32) -> OrderRef<'s> {
-    session.table(format!("app.{mode}")).edits_only().key((k, 0))
+    session.table(format!("app.{mode}")).key((k, 0))
 }
 
 async fn change(row: &OrderRef<'_>, edit: impl FnOnce(&mut Order)) -> Result<Context> {
-    Ok(row.change(newest(), edit).await?.context().clone())
+    Ok(row.change(edit).await?.context().clone())
 }
 
 async fn get(row: &OrderRef<'_>) -> Result<Order> {
-    row.read::<Order>().await?.resolve(&newest()).context("the row is missing")
+    row.get().await?.context("the row is missing")
 }

@@ -104,7 +104,7 @@ async fn check_statements(session: &Session) -> Result<()> {
     session.scylla().query_unpaged(insert, ("alice", "new")).await?;
     let latest = session.table("latest");
     assert_eq!(latest.scan().values::<Note>().all().await?, [Note { note: "new".to_owned() }]);
-    let versions = latest.scan().versions::<Note>().all().await;
-    ensure!(matches!(versions, Err(TableError::NoSiblings { .. })), "{versions:?}");
+    let versions = latest.scan().versions::<Note>().all().await?;
+    assert_eq!(versions.iter().map(driver::Versions::len).collect::<Vec<_>>(), [1]);
     Ok(())
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use driver::{Request, Session, resolve};
+use driver::{Request, Session};
 use futures::future::{join, join_all, try_join_all};
 use harness::{Cluster, Consistency};
 
@@ -84,7 +84,7 @@ async fn a_change_writes_through_the_node_that_has_answered_its_read() -> Result
     let session = builder.connect().await?;
     let change = async |who: u8| {
         let row = session.table("app.people").key((who.to_string(),));
-        Box::pin(row.change(resolve::newest(), |person: &mut Person| person.age = Some(1))).await
+        Box::pin(row.change(|person: &mut Person| person.age = Some(1))).await
     };
     // These prepare the statements, which waits for all nodes.
     change(BURST).await?;

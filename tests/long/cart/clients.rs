@@ -77,17 +77,19 @@ impl RustClient {
     }
 
     fn cart(&self, who: i32) -> RowRef<'_, (i32,)> {
-        self.session.table("shop.carts").edits_only().sloppy().key((who,))
+        // With rules, a read returns the hidden addresses too.
+        self.session.table("shop.carts").rules(resolve::columns::<Cart>()).sloppy().key((who,))
     }
 }
 
 impl CartClient for RustClient {
     fn read(&mut self, who: i32) -> Result<Value> {
         let versions = self.runtime.block_on(self.cart(who).read::<Cart>())?;
-        let context = versions.context().to_string();
+        let is_unread = versions.warnings().iter().any(|it| it.contains("counts as empty"));
+        let context = if is_unread { String::new() } else { versions.context().to_string() };
         let addresses = versions.iter().filter_map(|cart| cart.address.as_deref());
         let addresses = joined(&addresses.map(str::parse).collect::<Result<Log, _>>()?);
-        let cart = versions.resolve(&resolve::newest()).unwrap_or_default();
+        let cart = versions.into_iter().next().unwrap_or_default();
         let content = json!([!cart.items.is_empty(), !cart.saved.is_empty(), addresses]);
         Ok(json!({"context": context, "log": cart.log, "content": content}))
     }
@@ -108,7 +110,7 @@ impl CartClient for RustClient {
                 }
             }
         };
-        self.runtime.block_on(self.cart(who).change(resolve::newest(), edit))?;
+        self.runtime.block_on(self.cart(who).change(edit))?;
         seen.context("the edit was not called")?
     }
 

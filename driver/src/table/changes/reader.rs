@@ -18,9 +18,8 @@ use crate::pace::Backoff;
 use crate::stream::decode_cells;
 use crate::table::cells::Cells;
 use crate::table::place::{full_name, statements_of};
-use crate::table::shape::Shape;
+use crate::table::shape::{Shape, short_name};
 use crate::table::statements::Statements;
-use crate::table::stored::Unreadable;
 use crate::table::{TableError, TypedRow, quote};
 use crate::{Answer, Column, ExecuteError, Pages, Row, ServerErrorKind};
 
@@ -277,8 +276,12 @@ pub(super) fn typed<T: TypedRow>(
     rows: Vec<Row>,
 ) -> Result<Vec<T>, TableError> {
     let Statements { shape, table, .. } = &*reader.statements;
-    let unfit =
-        |why: &dyn ToString| Unreadable::BadResponse(why.to_string()).of_table::<T>(table, false);
+    let unfit = |why: &dyn ToString| TableError::Value {
+        table: table.clone(),
+        type_name: short_name::<T>(),
+        why: why.to_string(),
+        was_written: false,
+    };
     let result = result.clone().into_rows_result().map_err(|error| unfit(&error))?;
     let all = result.column_specs();
     let mapped = shape.named.iter().filter_map(|column| all.get_by_name(column.name()));

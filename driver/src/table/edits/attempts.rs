@@ -23,7 +23,7 @@ pub(super) enum Repetition {
 }
 
 /// The failed attempts of one request.
-pub(in crate::table) struct Attempts {
+pub(super) struct Attempts {
     deadline: Instant,
     pace: Backoff,
     unknown_count: u32,
@@ -31,7 +31,7 @@ pub(in crate::table) struct Attempts {
 }
 
 impl Attempts {
-    pub(in crate::table) fn new() -> Self {
+    pub(super) fn new() -> Self {
         let deadline = now() + RETRY_LIMIT;
         Self { deadline, pace: Backoff::default(), unknown_count: 0, last_unknown: None }
     }
@@ -41,10 +41,7 @@ impl Attempts {
     }
 
     /// Waits for the next attempt of a request without effects, or returns the final error.
-    pub(in crate::table) async fn read_failed(
-        &mut self,
-        error: ExecuteError,
-    ) -> Result<(), ExecuteError> {
+    pub(super) async fn read_failed(&mut self, error: ExecuteError) -> Result<(), ExecuteError> {
         // The nodes already know of this outage, so it is unlikely to end soon.
         let is_unavailable = matches!(&error, ExecuteError::Server(error)
             if matches!(error.kind, ServerErrorKind::Unavailable { .. }));

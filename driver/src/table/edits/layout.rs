@@ -1,7 +1,8 @@
-//! What `edits_only` selects for one Rust type on one table, and how it decodes the result.
+//! What a read selects for one Rust type on one table, and how it decodes the result.
 //!
 //! A result row has the context, the sibling count and the type's columns. The `conflicts()` of a
-//! merge table follow, or the `max_writetime()` of a last-write-wins table.
+//! merge table follow if the handle has rules, or the `max_writetime()` of a last-write-wins table.
+//! The extra selectors of a change come last.
 
 use std::sync::{Arc, PoisonError, Weak};
 
@@ -13,23 +14,33 @@ use scylla::frame::response::result::ColumnSpec;
 use scylla::response::query_result::QueryResult;
 use types::{CqlType, ValueError, collection};
 
+use super::Attempts;
 use super::terms::MappedColumn;
 use crate::kind::{counters_as_bigints, is_counter, known};
 use crate::stream::decode_cells;
 use crate::table::cells::{Cells, cells};
 use crate::table::shape::Shape;
 use crate::table::statements::{Statements, quote};
-use crate::table::stored::{BEFORE, Unreadable};
 use crate::table::{KeyCells, short_name};
 use crate::{Answer, ConflictMode, Context, Row, Session, TableError, TypedRow, Versions};
+
+/// How many columns precede the type's columns.
+const BEFORE: usize = 2;
+
+/// Occurs in a node's warning that a read has needed stand-ins, and in no other.
+const STAND_IN: &str = " stand-in";
 
 /// The options of a table, and the columns that a type maps.
 #[derive(Debug)]
 pub(in crate::table) struct Layout {
-    pub(super) mode: ConflictMode,
-    pub(in crate::table) selectors: String,
-    pub(super) has_sloppy_quorum: bool,
+    pub(in crate::table) mode: ConflictMode,
+    has_sloppy_quorum: bool,
     pub(super) columns: Vec<MappedColumn>,
+    /// The names of all static columns, if the type maps one.
+    pub(super) statics: Vec<String>,
+    plain_selectors: String,
+    /// The same, followed by the selectors for `inspected`.
+    inspecting_selectors: String,
     /// The indexes of the columns whose conflicts or write times are selected.
     inspected: Vec<usize>,
     decoded_as: Vec<ColumnSpec<'static>>,
@@ -43,7 +54,14 @@ pub(in crate::table) struct Layout {
 pub(super) struct StoredRow {
     /// Newest first. A missing row has one version, of nulls.
     pub(super) versions: Vec<Cells>,
+    /// The extra selectors of each sibling.
+    pub(super) extras: Vec<Cells>,
+    /// Whether the row has a marker or a shown value.
+    pub(super) is_live: bool,
+    /// Whether it is live or has a hidden value.
     pub(super) exists: bool,
+    /// Whether the read may have missed acknowledged writes.
+    pub(super) is_incomplete: bool,
     pub(super) context: Context,
     /// The latest timestamp of a value, in a last-write-wins table.
     pub(super) write_time_us: i64,
@@ -62,7 +80,7 @@ impl Layout {
         if let Some(layout) = cached.filter(|it| it.metadata.ptr_eq(&Arc::downgrade(&metadata))) {
             return Ok(layout);
         }
-        let options = statements.conflict_options(session).await?;
+        let options = conflict_options(session, statements).await?;
         let unfit = |why| TableError::Type {
             table: statements.table.clone(),
             type_name: short_name::<T>(),
@@ -108,6 +126,7 @@ impl Layout {
         }
         let mut selectors = vec!["context(), sibling_count()".to_owned()];
         selectors.extend(columns.iter().map(|column| quote(&column.name)));
+        let plain_selectors = selectors.join(", ");
         let mut inspected = Vec::new();
         for column in columns.iter().filter(|it| it.place_in_key.is_none() && !it.is_counter) {
             // The nodes merge sets, and a hidden count of a `CausalSet` may be outdated.
@@ -121,9 +140,12 @@ impl Layout {
             selectors.push(format!("{function}({})", quote(&column.name)));
             inspected.push(column.index);
         }
+        let maps_static = columns.iter().any(|column| column.is_static);
         Ok(Self {
             mode,
-            selectors: selectors.join(", "),
+            statics: static_names(metadata, shape).filter(|_| maps_static).unwrap_or_default(),
+            plain_selectors,
+            inspecting_selectors: selectors.join(", "),
             has_sloppy_quorum,
             columns,
             inspected,
@@ -131,6 +153,20 @@ impl Layout {
             encoded_as,
             metadata: Arc::downgrade(metadata),
         })
+    }
+
+    pub(in crate::table) fn selectors(&self, reads_hidden: bool) -> &str {
+        if self.inspects(reads_hidden) { &self.inspecting_selectors } else { &self.plain_selectors }
+    }
+
+    pub(in crate::table) fn column_names(&self) -> impl Iterator<Item = &str> {
+        self.columns.iter().map(|column| column.name.as_str())
+    }
+
+    /// In a merge table, a repeated write hides the writes made in between. A table with a sloppy
+    /// quorum has chosen to stay writable.
+    pub(super) fn is_strict_merge(&self) -> bool {
+        self.mode == ConflictMode::Merge && !self.has_sloppy_quorum
     }
 
     pub(super) fn regular_count(&self) -> usize {
@@ -151,7 +187,7 @@ impl Layout {
     }
 
     /// Serializes a value with its sets and maps sorted, so that equal values have equal bytes.
-    pub(super) fn encode<T: TypedRow>(&self, value: &T) -> Result<Cells, String> {
+    pub(in crate::table) fn encode<T: TypedRow>(&self, value: &T) -> Result<Cells, String> {
         let mut cells = cells(value, &self.encoded_as)?;
         for (cell, column) in cells.iter_mut().zip(&self.columns) {
             let kind = column.counts.as_ref().unwrap_or(&column.kind);
@@ -163,45 +199,63 @@ impl Layout {
         Ok(cells)
     }
 
-    /// Decodes the versions of each row in a page.
+    /// Decodes the versions of each row in a page. The server never splits a row between pages.
     pub(in crate::table) fn page<T: TypedRow>(
         &self,
         page: QueryResult,
-    ) -> Result<Vec<Versions<T>>, Unreadable> {
-        self.rows(page)?.into_iter().map(|row| self.versions(row)).collect()
+        reads_hidden: bool,
+    ) -> Result<Vec<Versions<T>>, String> {
+        self.rows(page, reads_hidden)?.into_iter().map(|row| self.versions(row)).collect()
     }
 
-    pub(super) fn versions<T: TypedRow>(&self, row: StoredRow) -> Result<Versions<T>, Unreadable> {
+    pub(super) fn versions<T: TypedRow>(&self, row: StoredRow) -> Result<Versions<T>, String> {
         let versions = row.versions.into_iter().filter(|_| row.exists);
-        let versions = versions.map(|cells| self.decode(cells)).collect::<Result<_, _>>();
-        let versions = Versions::new(versions.map_err(Unreadable::BadResponse)?, row.context);
-        Ok(versions.with_warnings(row.warnings))
+        let versions = versions.map(|cells| self.decode(cells)).collect::<Result<_, _>>()?;
+        Ok(Versions::new(versions, row.context).with_warnings(row.warnings))
     }
 
-    pub(super) fn rows(&self, page: QueryResult) -> Result<Vec<StoredRow>, Unreadable> {
-        let page = Answer::read(page).map_err(|why| Unreadable::BadResponse(why.to_string()))?;
+    pub(super) fn rows(
+        &self,
+        page: QueryResult,
+        reads_hidden: bool,
+    ) -> Result<Vec<StoredRow>, String> {
+        let page = Answer::read(page).map_err(|why| why.to_string())?;
+        let inspected = if self.inspects(reads_hidden) { &self.inspected[..] } else { &[] };
         // A context names its row, so only the versions of one row have equal contexts.
         let rows =
             page.rows.chunk_by(|one, other| one.raw(0).is_some() && one.raw(0) == other.raw(0));
-        let rows = rows.map(|siblings| self.row(siblings, &page.warnings));
-        rows.collect::<Result<_, _>>().map_err(|why| Unreadable::BadResponse(why.to_string()))
+        let rows = rows.map(|siblings| self.row(siblings, inspected, &page.warnings));
+        rows.collect::<Result<_, _>>().map_err(|why| why.to_string())
     }
 
-    fn row(&self, siblings: &[Row], warnings: &[String]) -> Result<StoredRow, ValueError> {
+    fn inspects(&self, reads_hidden: bool) -> bool {
+        reads_hidden || self.mode == ConflictMode::Lww
+    }
+
+    fn row(
+        &self,
+        siblings: &[Row],
+        inspected: &[usize],
+        warnings: &[String],
+    ) -> Result<StoredRow, ValueError> {
         let end = BEFORE + self.columns.len();
         let mapped = |row: &Row| (BEFORE..end).map(|at| row.raw(at).cloned()).collect::<Cells>();
+        let extras = |row: &Row| row.cells().iter().skip(end + inspected.len()).cloned().collect();
         let head = &siblings[0];
+        let is_live = head.raw(1).is_some_and(|count| count.iter().any(|byte| *byte != 0));
         let mut row = StoredRow {
             versions: siblings.iter().map(mapped).collect(),
-            exists: head.raw(1).is_some_and(|count| count.iter().any(|byte| *byte != 0)),
+            extras: siblings.iter().map(extras).collect(),
+            is_live,
+            exists: is_live,
+            is_incomplete: warnings.iter().any(|warning| warning.contains(STAND_IN)),
             context: head.raw(0).map(|it| Context::from_bytes(it.to_vec())).unwrap_or_default(),
             write_time_us: 0,
             warnings: warnings.to_vec(),
         };
-        for (at, &index) in (end..).zip(&self.inspected) {
+        for (at, &index) in (end..).zip(inspected) {
             if self.mode == ConflictMode::Lww {
-                let time = head.raw(at).and_then(|time| time.first_chunk::<8>().copied());
-                row.write_time_us = row.write_time_us.max(time.map_or(0, i64::from_be_bytes));
+                row.write_time_us = row.write_time_us.max(number(head.raw(at)).unwrap_or(0));
                 continue;
             }
             let hidden =
@@ -217,6 +271,28 @@ impl Layout {
             }
         }
         Ok(row)
+    }
+}
+
+/// Decodes a `bigint` or a `timestamp`.
+pub(super) fn number(cell: Option<&Bytes>) -> Option<i64> {
+    cell?.first_chunk::<8>().copied().map(i64::from_be_bytes)
+}
+
+/// Asks for a table's conflict mode and sloppy quorum, which the metadata of `scylla` lacks.
+async fn conflict_options(
+    session: &Session,
+    statements: &Statements,
+) -> Result<(ConflictMode, bool), TableError> {
+    let table = || statements.table.clone();
+    let name = statements.shape.key[0].table_spec();
+    let mut attempts = Attempts::new();
+    loop {
+        let retried = match session.conflict_options(name.ks_name(), name.table_name()).await {
+            Ok(options) => return options.ok_or_else(|| TableError::NoTable { table: table() }),
+            Err(error) => attempts.read_failed(error).await,
+        };
+        retried.map_err(|source| TableError::Read { table: table(), source })?;
     }
 }
 
@@ -257,4 +333,11 @@ fn column_kind(metadata: &ClusterState, column: &ColumnSpec<'_>) -> Option<Colum
     let table = column.table_spec();
     let table = metadata.get_keyspace(table.ks_name())?.tables.get(table.table_name())?;
     Some(table.columns.get(column.name())?.kind.clone())
+}
+
+fn static_names(metadata: &ClusterState, shape: &Shape) -> Option<Vec<String>> {
+    let table = shape.key[0].table_spec();
+    let table = metadata.get_keyspace(table.ks_name())?.tables.get(table.table_name())?;
+    let statics = table.columns.iter().filter(|(_, column)| column.kind == ColumnKind::Static);
+    Some(statics.map(|(name, _)| name.clone()).collect())
 }

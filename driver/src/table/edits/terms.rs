@@ -1,7 +1,7 @@
 //! Turns the difference of two serialized values into the assignments of an UPDATE. This module is
 //! pure.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use types::{CqlType, ValueError, collection, tuple};
@@ -12,7 +12,7 @@ use crate::table::cells::Cells;
 use crate::table::statements::quote;
 
 /// The elements of a set, or the keys and values of a map.
-type Entries = BTreeMap<Bytes, Option<Bytes>>;
+pub(super) type Entries = BTreeMap<Bytes, Option<Bytes>>;
 
 /// A column that a Rust type maps.
 #[derive(Debug, Clone)]
@@ -38,9 +38,33 @@ pub(super) enum Term {
     Field { name: String, value: Option<Bytes> },
 }
 
+/// What an application's function has done to a column.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Effect {
+    /// Nothing. The column is written because siblings differ in it.
+    None,
+    /// It has only added to a set or appended to a list, which is right whatever the row held.
+    Adds,
+    /// Some elements or fields of the old value remain.
+    Modifies,
+    Replaces,
+}
+
+/// What a change writes to one column.
+#[derive(Debug)]
+pub(super) struct ColumnEdit {
+    pub(super) column: MappedColumn,
+    pub(super) terms: Vec<Term>,
+    /// The whole value after the terms, in a siblings table.
+    pub(super) value: Option<Bytes>,
+    pub(super) effect: Effect,
+    /// Whether siblings differ in the column.
+    pub(super) is_disputed: bool,
+}
+
 /// The assignments of one change.
 #[derive(Debug, Default)]
-pub(super) struct Edit(Vec<(MappedColumn, Term)>);
+pub(super) struct Edit(Vec<ColumnEdit>);
 
 impl MappedColumn {
     /// Whether the column is a set or a map that is not frozen.
@@ -85,6 +109,70 @@ impl MappedColumn {
                 terms
             }
             _ => whole,
+        })
+    }
+
+    /// Returns the result of the terms. `stored` may have fields that `after` lacks.
+    pub(super) fn value_after(
+        &self,
+        stored: Option<&Bytes>,
+        terms: &[Term],
+        after: Option<&Bytes>,
+    ) -> Result<Option<Bytes>, ValueError> {
+        if let [Term::Assign(value)] = terms {
+            return Ok(value.clone());
+        }
+        let CqlType::User(user) = &self.kind else { return Ok(after.cloned()) };
+        let mut changes = BTreeMap::new();
+        for term in terms {
+            if let Term::Field { name, value } = term {
+                let place = (0..).zip(&user.names).find(|(_, known)| *known == name);
+                changes.extend(place.map(|(place, _)| (place, value.clone())));
+            }
+        }
+        let stored = stored.map(|stored| &stored[..]);
+        Ok(tuple::with_fields(&self.kind, stored, &changes)?.map(Bytes::from))
+    }
+
+    pub(super) fn effect(
+        &self,
+        before: Option<&Bytes>,
+        after: Option<&Bytes>,
+    ) -> Result<Effect, ValueError> {
+        if before == after {
+            return Ok(Effect::None);
+        }
+        let (only_adds, keeps_parts) = match &self.kind {
+            CqlType::Set(_) | CqlType::Map(..) => {
+                let kind = self.counts.as_ref().unwrap_or(&self.kind);
+                let mut before = entries(kind, before)?;
+                let mut after = entries(kind, after)?;
+                let keeps_parts = before.iter().any(|(key, value)| after.get(key) == Some(value));
+                if self.counts.is_some() {
+                    before.retain(|_, count| is_in(count_of(count.as_ref())));
+                    after.retain(|_, count| is_in(count_of(count.as_ref())));
+                }
+                let is_set = self.counts.is_some() || matches!(self.kind, CqlType::Set(_));
+                let keeps_all = before.keys().all(|key| after.contains_key(key));
+                (is_set && keeps_all && !after.is_empty(), keeps_parts)
+            }
+            CqlType::List(_) => {
+                let before = elements(&self.kind, before)?;
+                let after = elements(&self.kind, after)?;
+                let old: BTreeSet<_> = before.iter().collect();
+                (after.starts_with(&before), after.iter().any(|element| old.contains(element)))
+            }
+            CqlType::User(_) => {
+                let before = fields(&self.kind, before)?;
+                let after = fields(&self.kind, after)?;
+                (false, before.iter().any(|(place, value)| after.get(place) == Some(value)))
+            }
+            _ => (false, false),
+        };
+        Ok(match (only_adds, keeps_parts) {
+            (true, _) => Effect::Adds,
+            (false, true) => Effect::Modifies,
+            (false, false) => Effect::Replaces,
         })
     }
 
@@ -161,51 +249,76 @@ impl MappedColumn {
     }
 }
 
+impl Term {
+    /// Returns the assignment of a SET clause, and its bind value.
+    pub(super) fn assignment(&self, column: &str) -> (String, Option<Bytes>) {
+        let target = quote(column);
+        match self {
+            Self::Assign(value) => (format!("{target} = ?"), value.clone()),
+            Self::Field { name, value } => (format!("{target}.{} = ?", quote(name)), value.clone()),
+            Self::Add(added) => (format!("{target} += ?"), Some(serialize_entries(added))),
+            Self::Append(new) => (format!("{target} += ?"), Some(serialize(new.len(), new))),
+            Self::Remove(old) => (format!("{target} -= ?"), Some(serialize(old.len(), old))),
+        }
+    }
+}
+
+impl ColumnEdit {
+    /// Whether the column is assigned as a whole.
+    pub(super) fn assigns(&self) -> bool {
+        matches!(self.terms[..], [Term::Assign(_)])
+    }
+
+    pub(super) fn named_terms(&self) -> impl Iterator<Item = (&str, &Term)> {
+        self.terms.iter().map(|term| (self.column.name.as_str(), term))
+    }
+
+    /// Whether the terms write values, and remove none.
+    fn only_adds(&self) -> bool {
+        let has_parts = matches!(self.column.kind, CqlType::List(_) | CqlType::User(_));
+        self.terms.iter().all(|term| match term {
+            Term::Assign(_) if has_parts => false,
+            Term::Assign(value) | Term::Field { value, .. } => value.is_some(),
+            Term::Add(_) | Term::Append(_) => true,
+            Term::Remove(_) => false,
+        })
+    }
+}
+
 impl Edit {
-    pub(super) fn push(&mut self, column: &MappedColumn, terms: Vec<Term>) {
-        self.0.extend(terms.into_iter().map(|term| (column.clone(), term)));
+    pub(super) fn push(&mut self, edit: ColumnEdit) {
+        if !edit.terms.is_empty() {
+            self.0.push(edit);
+        }
     }
 
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
+    /// Returns the edits of the static columns, or of the regular ones.
+    pub(super) fn of_part(&self, is_static: bool) -> impl Iterator<Item = &ColumnEdit> {
+        self.0.iter().filter(move |edit| edit.column.is_static == is_static)
+    }
+
     /// Whether the edit assigns static columns, and no others.
     pub(super) fn is_static(&self) -> bool {
-        !self.is_empty() && self.0.iter().all(|(column, _)| column.is_static)
+        !self.is_empty() && self.0.iter().all(|edit| edit.column.is_static)
     }
 
     pub(super) fn appends(&self) -> bool {
-        self.0.iter().any(|(_, term)| matches!(term, Term::Append(_)))
+        self.0.iter().flat_map(|edit| &edit.terms).any(|term| matches!(term, Term::Append(_)))
     }
 
     /// Whether the edit writes values, and removes none.
     pub(super) fn only_adds(&self) -> bool {
-        let adds = |(column, term): &(MappedColumn, Term)| match term {
-            Term::Assign(_) if matches!(column.kind, CqlType::List(_) | CqlType::User(_)) => false,
-            Term::Assign(value) | Term::Field { value, .. } => value.is_some(),
-            Term::Add(_) | Term::Append(_) => true,
-            Term::Remove(_) => false,
-        };
-        !self.is_empty() && self.0.iter().all(adds)
+        !self.is_empty() && self.0.iter().all(ColumnEdit::only_adds)
     }
 
-    /// Returns the SET clause and its bind values.
-    pub(super) fn assignments(&self) -> (String, Cells) {
-        let assignment = |(column, term): &(MappedColumn, Term)| {
-            let target = quote(&column.name);
-            match term {
-                Term::Assign(value) => (format!("{target} = ?"), value.clone()),
-                Term::Field { name, value } => {
-                    (format!("{target}.{} = ?", quote(name)), value.clone())
-                }
-                Term::Add(added) => (format!("{target} += ?"), Some(serialize_entries(added))),
-                Term::Append(new) => (format!("{target} += ?"), Some(serialize(new.len(), new))),
-                Term::Remove(old) => (format!("{target} -= ?"), Some(serialize(old.len(), old))),
-            }
-        };
-        let (texts, values): (Vec<_>, Cells) = self.0.iter().map(assignment).unzip();
-        (texts.join(", "), values)
+    /// Whether the function has added to sets or lists, and has done nothing else.
+    pub(super) fn is_addition(&self) -> bool {
+        let mut effects = self.0.iter().map(|edit| edit.effect).filter(|it| *it != Effect::None);
+        effects.next() == Some(Effect::Adds) && effects.all(|effect| effect == Effect::Adds)
     }
 }
 
@@ -216,13 +329,24 @@ fn elements(kind: &CqlType, value: Option<&Bytes>) -> Result<Vec<Bytes>, ValueEr
 }
 
 fn entries(kind: &CqlType, value: Option<&Bytes>) -> Result<Entries, ValueError> {
+    Ok(ordered_entries(kind, value)?.into_iter().collect())
+}
+
+/// Returns the entries of a set or a map in their stored order.
+pub(super) fn ordered_entries(
+    kind: &CqlType,
+    value: Option<&Bytes>,
+) -> Result<Vec<(Bytes, Option<Bytes>)>, ValueError> {
     let width = if matches!(kind, CqlType::Map(..)) { 2 } else { 1 };
     let parts = elements(kind, value)?;
     Ok(parts.chunks(width).map(|entry| (entry[0].clone(), entry.get(1).cloned())).collect())
 }
 
 /// Returns the fields that are not null, by their index.
-fn fields(kind: &CqlType, value: Option<&Bytes>) -> Result<BTreeMap<usize, Bytes>, ValueError> {
+pub(super) fn fields(
+    kind: &CqlType,
+    value: Option<&Bytes>,
+) -> Result<BTreeMap<usize, Bytes>, ValueError> {
     let mut found = BTreeMap::new();
     let Some(value) = value else { return Ok(found) };
     for (index, field) in tuple::fields(kind, value).enumerate() {
