@@ -72,7 +72,7 @@ impl RowEditor<'_> {
                     continue;
                 }
                 return Err(self.row.refused(
-                    "ttl() cannot renew a list in a last-write-wins table: freeze it, or use write()",
+                    "ttl() cannot renew a list in an LWW table: freeze it, or use write()",
                 ));
             }
             let terms = terms_by_time(column);
