@@ -182,6 +182,43 @@ class Expiry(unittest.TestCase):
         self.assertEqual(sessions.get(1).tags, {1, 2})
         self.assertGreater(seconds_left(name), 1000)
 
+    def test_a_renewal_in_a_merge_table_keeps_the_edit_of_another(self):
+        def edit(row):
+            row.tags.remove(1)
+            row.seen[2] = 2
+            row.user = None
+            row.hits = 5
+
+        def edit_beside(row, sessions):
+            sessions.change(1, assign(hits=9), ttl=2000)
+            edit(row)
+
+        for causal in False, True:
+            name, sessions = open_sessions("merge", hits=max)
+            beside = partial(edit_beside, sessions=sessions)
+            sessions.using(causal=causal).change(1, beside, ttl=3000)
+            row = sessions.get(1)
+            self.assertEqual((row.tags, row.seen, row.user, row.hits), ({2}, {1: 1, 2: 2}, None, 9))
+            self.assertEqual(seconds_left(name), 3000)
+
+    def test_a_renewing_edit_in_a_merge_table_replaces_only_what_it_has_read(self):
+        name, sessions = open_sessions("merge")
+        _, context = sessions.read(1)
+        sessions.change(1, lambda row: row.tags.add(1))
+        sessions.change(1, assign(tags=set()), context=context, ttl=2000)
+        self.assertEqual((sessions.get(1).tags, seconds_left(name)), ({1}, 2000))
+        sessions.change(1, lambda row: (sessions.delete(1), row.tags.add(3)), ttl=3000)
+        row = sessions.get(1)
+        self.assertEqual((row.tags, row.user, seconds_left(name)), ({3}, None, 3000))
+
+    def test_an_impossible_renewal_in_a_merge_table_writes_nothing(self):
+        cases = ("counter", 2000, ValueError), ("int", 10**9, starling.InvalidStatement)
+        for kind, ttl, error in cases:
+            table = db.table(create(f"k int PRIMARY KEY, n int, other {kind}", "merge"))
+            table.using(ttl=1000).put(1, n=1)
+            self.assertRaises(error, table.change, 1, assign(n=2), ttl=ttl)
+            self.assertEqual(table.get(1).n, 1)
+
     def test_each_element_keeps_its_own_write_time(self):
         elements = {
             "uuid": [UUID(int=2**127 + 1, version=1), UUID(int=2**70, version=1), UUID(int=5)],
@@ -218,6 +255,7 @@ class Expiry(unittest.TestCase):
             rows.using(ttl=500).put((1, 1))
             rows.static().using(ttl=1000).put(1, a=1, b=1)
             rows.static().using(ttl=2000).update(1, a=2)
+            rows.static().using(ttl=2100).update(1, a=2, b=2)
             rows.static().update(1, a=3)
             selectors = "expiry(a) AS a, expiry(b) AS b, ttl(b) AS left, expiry() AS c"
             [row] = db.execute(f"SELECT {selectors} FROM {name}")

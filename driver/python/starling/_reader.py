@@ -271,6 +271,12 @@ class Reader:
             row[column] = self.model.merge(self.rules[column], column, versions, values)
         return row
 
+    def reads_hidden(self, column: str) -> bool:
+        """Whether a rule merges this column of a merge table otherwise than the nodes do."""
+        rule = self.rules.get(column, newest)
+        is_native = rule is newest or (rule in _COLUMN_TYPES and self.schema.has_elements(column))
+        return not is_native
+
     def longest_ttl(self, key: dict[str, Any], columns: Iterable[str], least: int) -> int:
         """Returns the longest TTL of these columns in any sibling, which is 0 for no expiry."""
         pairs = ", ".join(f"{quote(column)}, ttl({quote(column)})" for column in columns)
@@ -286,11 +292,8 @@ class Reader:
         if not schema.has_contexts:
             return []
         extras = [("context", "")] * is_by_key + [("sibling_count", "")]
-        for column in schema.writable if schema.mode == "merge" else ():
-            rule = self.rules.get(column, newest)
-            if rule is not newest and not (rule in _COLUMN_TYPES and schema.has_elements(column)):
-                extras.append(("conflicts", column))
-        return extras
+        hiding = schema.writable if schema.mode == "merge" else ()
+        return extras + [("conflicts", column) for column in hiding if self.reads_hidden(column)]
 
     def _stored_row(
         self, schema: Schema, siblings: list[tuple[Any, ...]], extras: dict[tuple[str, str], Any]

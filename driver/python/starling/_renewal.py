@@ -4,7 +4,9 @@ Invariant: a renewal replaces no value that it has not read. A siblings table ne
 context of its read for that, so this module serves the other two modes.
 """
 
+import math
 from collections.abc import Iterator
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any
 
@@ -15,8 +17,8 @@ from ._order import sort_key
 from ._reader import Purpose, Reader, StoredRow
 from ._requests import Attempts, Request
 from ._schema import quote, quoted, where
-from ._serialized import fields
-from ._values import stored
+from ._serialized import fields, same
+from ._values import Row, stored
 from ._write import Lifetime, Write, batch
 
 
@@ -42,91 +44,135 @@ def renewing_cells(
     return requests
 
 
-def renew_conditionally(
-    reader: Reader,
-    key: dict[str, Any],
-    seen: StoredRow,
-    history: RowHistory | None,
-    expiry_ms: float,
-    is_edited: bool,
-) -> None:
-    """Renews a row of a merge table if it has the values that were read, or else reads again."""
-    name = seen.schema.name
-    old_expiry_ms = max(seen.expiries_ms)
-    attempts = Attempts(reader.client.retry_for)
-    # A condition sees every write at QUORUM, so a lower level could read stale values each time.
-    if reader.client.consistency.endswith("ONE"):
-        reader = reader.at("QUORUM")
-    is_current = not is_edited
-    try:
+@dataclass
+class ConditionalRenewal:
+    """Renews a row of a merge table and edits it, in one batch that tests all of its values.
+
+    A plain write is not ordered with conditions, so other clients' renewals would undo the edit.
+    """
+
+    reader: Reader
+    key: dict[str, Any]
+    history: RowHistory | None
+    edit: Edit
+    changes: Assignments
+    expiry_ms: float
+
+    def run(self, first: StoredRow, has_earlier_context: bool) -> None:
+        """Reads again until a batch is applied. `first` is the read that the edit has seen."""
+        schema = first.schema
+        if "counter" in schema.types.values():
+            raise ValueError(
+                f"ttl cannot renew a row of {schema.name}, which has a counter: put() the row"
+            )
+        # A condition sees every write at QUORUM, so a lower level could keep reading old values.
+        if self.reader.client.consistency.endswith("ONE"):
+            self.reader = self.reader.at("QUORUM")
+        if not (has_earlier_context and self.changes.terms):
+            return self._renew(first, first)
+        # A conditional write has no context, so it would replace what that read has not returned.
+        self._write_plainly(first, max(first.expiries_ms), self.changes)
+        self.changes = Assignments()
+        try:
+            self._renew(first, None)
+        except Error as error:
+            message = f"the edit is written, but the row may not be renewed: {error}"
+            raise OutcomeUnknown(message) from error
+
+    def _renew(self, first: StoredRow, seen: StoredRow | None) -> None:
+        client = self.reader.client
+        name = first.schema.name
+        # As in any merge table, a repeated edit would hide the writes made in between.
+        attempts = Attempts(client.retry_for, 0 if self.changes.terms else math.inf)
         while True:
-            if not is_current:
-                seen = _read(reader, key, history)
-            is_current = False
-            if not seen.versions:
-                break
             try:
-                if _try_renewal(reader, key, seen, history, max(expiry_ms, *seen.expiries_ms)):
-                    if history:  # A batch cannot return a context.
-                        _read(reader, key, history)
-                    return
+                seen = seen or self._read()
+                if not seen.versions or self._try(seen):
+                    break
             except Error as error:
                 attempts.failed(error)
             else:
                 busy = Unavailable(f"other clients keep changing a row of {name}")
                 attempts.failed(busy, is_transient=True)
-    except Error as error:
-        if is_edited:
-            message = f"the edit is written, but the row may not be renewed: {error}"
-            raise OutcomeUnknown(message) from error
-        raise
-    # A delete by another client simply comes after this call.
-    [(now_ms,)] = reader.client.rows(Request("SELECT to_unix_timestamp(now()) FROM system.local"))
-    if now_ms >= old_expiry_ms:
-        raise NotApplied(f"a row of {name} has expired before its renewal")
+            seen = None
+        if not seen.versions:
+            [(now_ms,)] = client.rows(Request("SELECT to_unix_timestamp(now()) FROM system.local"))
+            if now_ms >= max(first.expiries_ms):
+                raise NotApplied(f"a row of {name} has expired before its renewal")
+            if self.changes.terms:  # A delete keeps concurrent edits, but not the rest of the row.
+                self._write_plainly(first, self.expiry_ms, self.changes)
+        elif self.history:  # A batch cannot return a context.
+            try:
+                self._read()
+            except Error as error:
+                message = f"the row is written, but the causal handle may not read it: {error}"
+                raise OutcomeUnknown(message) from error
 
+    def _read(self) -> StoredRow:
+        since = self.history.context if self.history else None
+        seen = self.reader.read(self.key, since=since, purpose=Purpose.RENEWAL)
+        if seen.is_sloppy and not seen.versions:
+            raise Unavailable(f"too few replicas of {seen.schema.name} have responded")
+        if self.history:
+            self.history.context = seen.context
+        return seen
 
-def _read(reader: Reader, key: dict[str, Any], history: RowHistory | None) -> StoredRow:
-    since = history.context if history else None
-    seen = reader.read(key, since=since, purpose=Purpose.RENEWAL)
-    if seen.is_sloppy and not seen.versions:
-        raise Unavailable(f"too few replicas of {seen.schema.name} have responded")
-    if history:
-        history.context = seen.context
-    return seen
+    def _try(self, seen: StoredRow) -> bool:
+        """Returns whether the row still had these values, and is written."""
+        schema = seen.schema
+        key = self.key
+        expiry_ms = max(self.expiry_ms, *seen.expiries_ms)
+        row = self.reader.resolve(seen.versions)
+        shown = dict(zip(schema.types, seen.cells, strict=False))
+        # The write replaces hidden values too, so it has what the rules make of them.
+        merged = {c: stored(row[c]) for c in schema.differing(row, seen.versions[:1])}
+        changes = self._rebased(row)
+        if all(shown[column] is None for column in schema.writable):
+            # A deleted row has the same nulls, so no condition can tell. No value can return.
+            for column in merged.keys() - {column for column, *_ in changes.terms}:
+                changes.add(column, " = ?", merged[column])
+            self._write_plainly(seen, expiry_ms, changes, writes_marker=True)
+            return True
+        values = shown | merged
+        rewritten = [(c, " = ?", values[c]) for c in schema.writable if values[c] is not None]
+        lifetime = Lifetime.until(expiry_ms)
+        using = f"USING {lifetime.attribute}"
 
+        def updating(assignments: Assignments) -> Request:
+            clause, cells = assignments.clause()
+            cql = f"UPDATE {schema.name} {using} {clause} {where(key)}"
+            return Request(cql, [lifetime.value, *cells, *key.values()])
 
-def _try_renewal(
-    reader: Reader,
-    key: dict[str, Any],
-    seen: StoredRow,
-    history: RowHistory | None,
-    expiry_ms: float,
-) -> bool:
-    schema = seen.schema
-    lifetime = Lifetime.until(expiry_ms)
-    row = reader.resolve(seen.versions)
-    shown = dict(zip(schema.types, seen.cells, strict=False))
-    if all(shown[column] is None for column in schema.writable):
-        # A deleted row has the same nulls, so no condition can tell. No value can return either.
-        unchanged = Edit(schema, row, lambda _: None, "change")
-        columns = schema.differing(row, seen.versions[:1])
-        Write(reader, key, seen, history, lifetime).insert(unchanged, columns)
-        return True
-    # The write replaces hidden values too, so it has what the rules make of them.
-    merged = {column: stored(row[column]) for column in schema.differing(row, seen.versions[:1])}
-    values = {c: merged.get(c, shown[c]) for c in schema.writable}
-    values = {column: value for column, value in values.items() if value is not None}
-    terms = ", ".join(f"{quote(column)} = ?" for column in values)
-    conditions = " AND ".join(f"{quote(column)} = ?" for column in schema.writable)
-    using = f"USING {lifetime.attribute}"
-    cql = f"UPDATE {schema.name} {using} SET {terms} {where(key)} IF {conditions}"
-    tested = [shown[column] for column in schema.writable]
-    requests = [Request(cql, [lifetime.value, *values.values(), *key.values(), *tested])]
-    if not schema.is_static:
-        requests.append(Request(f"{_marker(seen)} {using}", [*key.values(), lifetime.value]))
-    is_applied: bool = reader.client.send(batch(requests)).rows[0][0]
-    return is_applied
+        renewal = updating(Assignments(rewritten))
+        renewal.cql += " IF " + " AND ".join(f"{quote(column)} = ?" for column in schema.writable)
+        renewal.values = [*renewal.values, *(shown[column] for column in schema.writable)]
+        # The statements of a batch apply in their order.
+        requests = [renewal, updating(changes)] if changes.terms else [renewal]
+        if not schema.is_static:
+            requests.append(Request(f"{_marker(seen)} {using}", [*key.values(), lifetime.value]))
+        is_applied: bool = self.reader.client.send(batch(requests)).rows[0][0]
+        return is_applied
+
+    def _rebased(self, current: Row) -> Assignments:
+        """Returns the changes. A rule merges a column that another client has written too."""
+        reader = self.reader
+        edit = self.edit
+        columns = {column for column, *_ in self.changes.terms if reader.reads_hidden(column)}
+        for version in edit.old, edit.row:
+            columns = {c for c in columns if not same(edit.schema.kinds[c], current[c], version[c])}
+        terms = [term for term in self.changes.terms if term[0] not in columns]
+        for column in sorted(columns):
+            values = [edit.row[column], current[column]]
+            merged = reader.model.merge(reader.rules[column], column, [current], values)
+            terms.append((column, " = ?", stored(merged)))
+        return replace(self.changes, terms=terms)
+
+    def _write_plainly(
+        self, seen: StoredRow, expiry_ms: float, changes: Assignments, writes_marker: bool = False
+    ) -> None:
+        write = Write(self.reader, self.key, seen, self.history, Lifetime.until(expiry_ms))
+        writes_marker |= self.edit.deletes_counts()
+        write.update(self.edit, changes, writes_marker and not seen.schema.is_static)
 
 
 def _marker(seen: StoredRow) -> str:

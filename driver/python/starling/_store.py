@@ -17,7 +17,7 @@ from ._edit import Assignments, Edit
 from ._errors import Unavailable
 from ._history import RowHistory
 from ._reader import Reader, StoredRow
-from ._renewal import renew_conditionally, renewing_cells
+from ._renewal import ConditionalRenewal, renewing_cells
 from ._schema import quoted
 from ._values import CausalSet, stored, union
 from ._write import Lifetime, Write
@@ -35,6 +35,7 @@ class Options:
     """The columns that are written even if they are unchanged."""
     ttl: int | None
     is_typed: bool
+    has_earlier_context: bool = False
 
     def needs_schema(self, seen: StoredRow) -> bool:
         """Whether the write could erase or miss a column that was added since the schema's load."""
@@ -72,7 +73,15 @@ def store(
     renewal_ms = options.renewal_ms(seen)
     # A permanent sibling makes the merged row permanent, so that `ttl` is only for the edit.
     if renewal_ms is not None and not (is_permanent and options.ttl and is_edited):
-        return _renew(reader, key, seen, history, edit, changes, renewal_ms)
+        if schema.mode == "merge":
+            renewal = ConditionalRenewal(reader, key, history, edit, changes, renewal_ms)
+            return renewal.run(seen, options.has_earlier_context)
+        until = Lifetime.until(renewal_ms)
+        write = Write(reader, key, seen, history, until)
+        if schema.mode == "siblings":
+            return write.insert(edit, schema.writable)
+        cells = renewing_cells(key, seen, changes, until)
+        return write.update(edit, changes, not (cells or schema.is_static), beside=cells)
     if options.is_typed and not is_edited:
         return
     lifetime = None if options.ttl is None else Lifetime.of_ttl(options.ttl)
@@ -119,32 +128,6 @@ def _refuse_if_incomplete(seen: StoredRow, edit: Edit, options: Options) -> None
         raise incomplete(seen, "ttl could not renew it as a whole")
     if not (options.assigned or edit.only_adds()):
         raise incomplete(seen, "change() can only add to sets and lists, but update() assigns")
-
-
-def _renew(
-    reader: Reader,
-    key: dict[str, Any],
-    seen: StoredRow,
-    history: RowHistory | None,
-    edit: Edit,
-    changes: Assignments,
-    expiry_ms: float,
-) -> None:
-    """Writes an edit, and gives the whole row this expiry."""
-    schema = seen.schema
-    lifetime = Lifetime.until(expiry_ms)
-    write = Write(reader, key, seen, history, lifetime)
-    if schema.mode == "siblings":
-        write.insert(edit, schema.writable)
-    elif schema.mode == "lww":
-        cells = renewing_cells(key, seen, changes, lifetime)
-        write.update(edit, changes, writes_marker=not cells, beside=cells)
-    else:
-        # The edit goes first, with its context, so that it replaces only what it has read.
-        if changes.terms:
-            editing = Write(reader, key, seen, history, Lifetime.until(max(seen.expiries_ms)))
-            editing.update(edit, changes, edit.deletes_counts() and not schema.is_static)
-        renew_conditionally(reader, key, seen, history, expiry_ms, bool(changes.terms))
 
 
 def _warn_of_later_expiry(

@@ -298,6 +298,7 @@ class BaseTable(Generic[R]):
                 return None
             # A sloppy read that has failed has no context. Its empty row must replace nothing.
             if context is not None and seen.context:
+                options.has_earlier_context = covered != seen.context
                 seen = seen._replace(context=covered)
             old = reader.resolve(reader.versions_or_empty(seen, key), assigned)
             try:

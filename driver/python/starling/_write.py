@@ -95,7 +95,8 @@ class Write:
         elif writes_marker:
             requests.append(self._insertion({}))
         only_adds = self._schema.mode == "merge" and not changes.removes and not self._history
-        self._send([*requests, *beside], not changes.appends, only_adds)
+        if requests or beside:
+            self._send([*requests, *beside], not changes.appends, only_adds)
 
     def delete(self) -> None:
         cql = f"DELETE FROM {self._schema.name} {self._using} {where(self._key)}"
