@@ -5,6 +5,7 @@ import random
 import threading
 import time
 import unittest
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from decimal import Decimal
 from functools import partial
@@ -200,6 +201,28 @@ class Expiry(unittest.TestCase):
             row = sessions.get(1)
             self.assertEqual((row.tags, row.seen, row.user, row.hits), ({2}, {1: 1, 2: 2}, None, 9))
             self.assertEqual(seconds_left(name), 3000)
+        race(sessions, 1, assign(hits=8), assign(hits=7))
+        sessions.using(ttl=4000).update(1, hits=3)
+        self.assertEqual(sessions.get(1).hits, 3)
+
+    def test_threads_that_renew_a_merge_row_lose_no_edit(self):
+        _, sessions = open_sessions("merge")
+        sessions.update(1, tags=set(range(4)), seen={})
+
+        def count(first):
+            for number in range(first, 40, 4):
+
+                def step(row, number=number):
+                    row.seen[first] = row.seen.get(first, 0) + 1
+                    row.tags ^= {number, number + 4}
+
+                # As if the nodes' clocks differed.
+                sessions.change(1, step, ttl=2000 + first)
+
+        with ThreadPoolExecutor(4) as pool:
+            list(pool.map(count, range(4)))
+        row = sessions.get(1)
+        self.assertEqual((row.tags, row.seen), ({40, 41, 42, 43}, dict.fromkeys(range(4), 10)))
 
     def test_a_renewing_edit_in_a_merge_table_replaces_only_what_it_has_read(self):
         name, sessions = open_sessions("merge")

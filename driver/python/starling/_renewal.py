@@ -87,7 +87,7 @@ class ConditionalRenewal:
         while True:
             try:
                 seen = seen or self._read()
-                if not seen.versions or self._try(seen):
+                if not seen.versions or self._try(first, seen):
                     break
             except Error as error:
                 attempts.failed(error)
@@ -117,7 +117,7 @@ class ConditionalRenewal:
             self.history.context = seen.context
         return seen
 
-    def _try(self, seen: StoredRow) -> bool:
+    def _try(self, first: StoredRow, seen: StoredRow) -> bool:
         """Returns whether the row still had these values, and is written."""
         schema = seen.schema
         key = self.key
@@ -126,7 +126,7 @@ class ConditionalRenewal:
         shown = dict(zip(schema.types, seen.cells, strict=False))
         # The write replaces hidden values too, so it has what the rules make of them.
         merged = {c: stored(row[c]) for c in schema.differing(row, seen.versions[:1])}
-        changes = self._rebased(row)
+        changes = self._rebased(self.reader.resolve(first.versions), row)
         if all(shown[column] is None for column in schema.writable):
             # A deleted row has the same nulls, so no condition can tell. No value can return.
             for column in merged.keys() - {column for column, *_ in changes.terms}:
@@ -153,12 +153,12 @@ class ConditionalRenewal:
         is_applied: bool = self.reader.client.send(batch(requests)).rows[0][0]
         return is_applied
 
-    def _rebased(self, current: Row) -> Assignments:
+    def _rebased(self, old: Row, current: Row) -> Assignments:
         """Returns the changes. A rule merges a column that another client has written too."""
         reader = self.reader
         edit = self.edit
         columns = {column for column, *_ in self.changes.terms if reader.reads_hidden(column)}
-        for version in edit.old, edit.row:
+        for version in old, edit.row:
             columns = {c for c in columns if not same(edit.schema.kinds[c], current[c], version[c])}
         terms = [term for term in self.changes.terms if term[0] not in columns]
         for column in sorted(columns):

@@ -23,7 +23,7 @@ from ._values import CausalSet, stored, union
 from ._write import Lifetime, Write
 
 # A row that outlives `ttl` by less has probably had the same one, from a node whose clock differs.
-LATER_EXPIRY_WARN_MS = 60_000
+CLOCK_SKEW_MS = 60_000
 
 
 @dataclass
@@ -50,6 +50,9 @@ class Options:
         expiry_ms = max(seen.expiries_ms)
         if self.ttl is not None:
             expiry_ms = max(expiry_ms, self.deadline_ms(seen))
+            # Another client has just renewed the row, and its next renewal could undo a plain edit.
+            if seen.schema.mode == "merge" and expiry_ms < self.deadline_ms(seen) + CLOCK_SKEW_MS:
+                return expiry_ms
         # Even without `ttl`, siblings that expire at different times need one common expiry.
         return expiry_ms if expiry_ms > min(seen.expiries_ms) else None
 
@@ -134,7 +137,7 @@ def _warn_of_later_expiry(
     reader: Reader, seen: StoredRow, options: Options, is_edited: bool
 ) -> None:
     extra_ms = max(seen.expiries_ms) - options.deadline_ms(seen) if options.ttl else 0
-    if is_edited and extra_ms > LATER_EXPIRY_WARN_MS:
+    if is_edited and extra_ms > CLOCK_SKEW_MS:
         problem = f"a row of {seen.schema.name} outlives ttl, and its edit expires with it"
         reader.client.warn([f"{problem}: only put() shortens a row"])
 
