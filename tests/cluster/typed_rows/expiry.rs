@@ -308,9 +308,14 @@ async fn a_renewal_brings_no_deleted_value_back() -> Result<()> {
                 let delete = format!("{target} WHERE k = {k} AND c = 0{condition}");
                 let mut renewal = Box::pin(row.change(|_: &mut Login| ()));
                 let mut polls = 0;
-                // Each poll follows a response, and sends the next request.
+                // Each request needs a poll of its own.
                 let interrupted = poll_fn(|context| {
                     if polls == turn {
+                        // A plain delete would be concurrent with a conditional batch in flight.
+                        let finish = format!(
+                            "SELECT k FROM $t USING CONSISTENCY SERIAL WHERE k = {k} AND c = 0"
+                        );
+                        logins.run(&finish).expect("the read succeeds");
                         logins.run(&delete).expect("the delete succeeds");
                     }
                     polls += 1;

@@ -28,6 +28,8 @@ pub(super) enum Action {
     /// Sets the address to the number of the change.
     Address,
     Checkout,
+    /// The record of a call that the driver has refused.
+    Refused,
 }
 
 /// What happens between the read and the write of a change.

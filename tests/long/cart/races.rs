@@ -1,16 +1,18 @@
 //! A Python client and a Rust client race with every pair of actions on the carts of a merge table,
 //! in a healthy cluster and across a network partition.
 //!
-//! Every call must succeed. Each change adds its number to the cart's log, so the log that a call
-//! has read tells what it may replace. In the end, a cart must have exactly the other edits.
+//! Every call must succeed, but the side without a quorum may only add. Each change adds its number
+//! to the cart's log, so the log that a call has read tells what it may replace. In the end, a cart
+//! must have exactly the other edits.
 
 use anyhow::{Context as _, Result, ensure};
+use driver::TableError;
 use harness::Cluster;
 use harness::cluster::settle;
 use harness::python::Python;
 use serde_json::{Value, json};
 
-use super::clients::Action::{self, Add, Address, Checkout, Remove};
+use super::clients::Action::{self, Add, Address, Checkout, Refused, Remove};
 use super::clients::{CartClient, Log, Pause, PythonClient, RustClient, TABLE, joined};
 use super::{DEFINITIONS, NODES};
 
@@ -36,7 +38,13 @@ fn python_and_rust_lose_no_edit_beside_deletes_and_across_a_partition() -> Resul
     let found = planted.check(rust).err().context("the planted bug was not found")?;
     ensure!(found.to_string().contains("instead of [true,true,"), "{found}");
 
-    let mut carts = (0..64).map(|who| History::filled(who, rust)).collect::<Result<Vec<_>>>()?;
+    // Python's side has a quorum of each cart that is changed across the partition.
+    let has_quorum = |who: &i32| {
+        let replicas = cluster.replicas_of(&who.to_be_bytes()).unwrap_or_default();
+        replicas.iter().filter(|node| larger.contains(node)).count() >= 2
+    };
+    let keys = (0..CUT_OFF).chain((CUT_OFF..1_000).filter(has_quorum).take(32));
+    let mut carts = keys.map(|who| History::filled(who, rust)).collect::<Result<Vec<_>>>()?;
     let (healthy, parted) = carts.split_at_mut(CUT_OFF.try_into()?);
     race_all(healthy, rust, python)?;
     cluster.links().part(sides);
@@ -44,6 +52,8 @@ fn python_and_rust_lose_no_edit_beside_deletes_and_across_a_partition() -> Resul
     race_all(parted, rust, python)?;
     let (_, seen) = &parted[0].calls[2];
     ensure!(seen.is_empty(), "the side without a replica has read {seen:?}");
+    let refused = parted.iter().flat_map(|cart| &cart.calls).filter(|call| call.0 == Refused);
+    ensure!(refused.count() >= 2 * ACTIONS.len(), "each address of the smaller side is refused");
     cluster.links().heal();
     cluster.wait_alive()?;
     for cart in &carts {
@@ -100,7 +110,13 @@ impl History {
 
     fn run(&self, (client, action): &mut Call<'_>, number: i32, pause: Pause<'_>) -> Result<Log> {
         if *action != Checkout {
-            return client.change(self.who, *action, number, pause);
+            let changed = client.change(self.who, *action, number, pause);
+            let error = changed.as_ref().err().and_then(anyhow::Error::downcast_ref);
+            if self.who >= CUT_OFF && matches!(error, Some(TableError::Unavailable { .. })) {
+                *action = Refused;
+                return Ok(Log::new());
+            }
+            return changed;
         }
         let cart = client.read(self.who)?;
         pause()?;
