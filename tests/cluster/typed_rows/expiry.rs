@@ -278,6 +278,13 @@ async fn a_renewal_keeps_the_result_of_a_rule(logins: &mut Logins<'_>) -> Result
     let table = logins.session.table("app.merge").rules(rules).ttl(3_500);
     table.key((7, 0)).change(|_: &mut Login| ()).await?;
     assert_eq!(logins.select("name, conflicts(name)", 7)?, ["ann | []"]);
+    let rename = |login: &mut Login| {
+        let other = "UPDATE $t USING TTL 3500 SET name = 'zoe' WHERE k = 7 AND c = 0";
+        logins.run(other).expect("the other write succeeds");
+        login.name = Some("bob".to_owned());
+    };
+    table.ttl(4_500).key((7, 0)).change(rename).await?;
+    assert_eq!(logins.select("name", 7)?, ["zoe"]);
 
     // A row of only key columns.
     logins.run("CREATE TABLE app.keys (k int PRIMARY KEY) WITH conflict = 'merge'")?;
@@ -285,6 +292,32 @@ async fn a_renewal_keeps_the_result_of_a_rule(logins: &mut Logins<'_>) -> Result
     logins.session.table("app.keys").ttl(0).key((1,)).change(|key: &mut Key| key.k).await?;
     assert_eq!(logins.client.rows("SELECT k, expiry() FROM app.keys")?.shown()?, ["1 | null"]);
     Ok(())
+}
+
+#[tokio::test]
+async fn concurrent_renewals_keep_each_others_edits() -> Result<()> {
+    let (cluster, session) = start("driver-renewers").await?;
+    for mode in ["merge", "lww"] {
+        let mut logins = Logins::create(&cluster, &session, mode)?;
+        logins.insert(1, 1_500)?;
+        let row = logins.row(1, Some(3_500));
+        // Each writer replaces its own tag, and counts in its own entry.
+        let write = async |writer: i32| {
+            for round in 0..20 {
+                let edit = |login: &mut Login| {
+                    login.tags.remove(&(writer + round - 1));
+                    login.tags.insert(writer + round);
+                    *login.amounts.entry(writer).or_default() += 1;
+                };
+                row.change(edit).await?;
+            }
+            Ok::<_, TableError>(())
+        };
+        futures::future::try_join_all([100, 200, 300].map(write)).await?;
+        let found = logins.select("tags, amounts", 1)?;
+        assert_eq!(found, ["{-1, 2, 119, 219, 319} | {100: 20, 200: 20, 300: 20}"], "{mode}");
+    }
+    cluster.finish()
 }
 
 /// The deleter runs before each of the renewal's requests in turn, and after the last.

@@ -42,7 +42,7 @@ impl RowEditor<'_> {
         if was_read && since.is_some_and(Context::is_nothing) {
             stored.warnings.push(NOT_READ.to_owned());
         }
-        let plan = Box::pin(self.plan(&stored, &edit, &context)).await?;
+        let plan = Box::pin(self.plan(&stored, &edit, &context, since.is_some())).await?;
         Box::pin(self.execute(plan, &edit, stored, value)).await
     }
 
@@ -147,7 +147,7 @@ impl RowEditor<'_> {
         let Plan { writes, is_insert, renewals, mut warnings } = plan;
         warnings.extend(stored.warnings.iter().cloned());
         let is_batch = writes.len() > 1;
-        let is_written = !writes.is_empty();
+        let mut is_written = !writes.is_empty();
         // A batch returns no context, and a later read of the session could miss it.
         if is_batch && self.row.seen.is_causal() && !self.is_lww() {
             return Err(self.row.refused(
@@ -155,8 +155,7 @@ impl RowEditor<'_> {
                  edit static columns and merge siblings in calls of their own, without ttl()",
             ));
         }
-        let context = stored.context.clone();
-        let mut left = (!is_written).then_some(stored);
+        let mut left = (!is_written).then(|| stored.clone());
         if is_written {
             let returns_row = !self.is_lww() && !is_batch && (is_insert || !edit.is_static());
             let write = Write::batch(writes);
@@ -166,8 +165,10 @@ impl RowEditor<'_> {
             left = returns_row.then(|| self.parse(answer, true)).transpose()?;
         }
         for renewal in &renewals {
-            let since = left.take().map(|left| left.context);
-            Box::pin(self.renew_merged::<T>(renewal, since.as_ref(), is_written)).await?;
+            let since = left.take().map_or_else(|| stored.context.clone(), |left| left.context);
+            let renewed = Box::pin(self.renew_merged::<T>(renewal, (&stored, edit), &since)).await;
+            renewed.map_err(|error| renewal_failed(error, is_written))?;
+            is_written |= renewal.has_edit;
         }
         if left.is_none() && !self.is_lww() {
             let level =
@@ -184,7 +185,7 @@ impl RowEditor<'_> {
         }
         match left {
             Some(left) => self.versions(StoredRow { warnings, ..left }, is_written),
-            None => Ok(Versions::new(vec![value], context).with_warnings(warnings)),
+            None => Ok(Versions::new(vec![value], stored.context).with_warnings(warnings)),
         }
     }
 

@@ -49,6 +49,7 @@ impl RowEditor<'_> {
         stored: &StoredRow,
         edit: &Edit,
         context: &Context,
+        has_earlier_context: bool,
     ) -> Result<Plan, TableError> {
         let wanted = self.wanted_expiry(stored)?;
         let mut plan = Plan::default();
@@ -64,6 +65,13 @@ impl RowEditor<'_> {
             } else {
                 snapshot::row_expiry(stored)
             };
+            // A conditional batch has no context, and covers only the regular or static columns.
+            let has_edit = self.layout.mode == ConflictMode::Merge
+                && !has_earlier_context
+                && !columns.is_empty()
+                && edit.of_part(!is_static).next().is_none();
+            // Another client may just have renewed the row, and the edit must still be conditional.
+            let tolerance_ms = if has_edit { OUTLIVES_MAX_MS } else { 0 };
             let mut expiry = current;
             match (current, wanted) {
                 (_, None) => {}
@@ -79,17 +87,20 @@ impl RowEditor<'_> {
                     continue;
                 }
                 (Some(Expiry::At(current_ms)), Some(Expiry::At(wanted_ms)))
-                    if current_ms >= wanted_ms =>
+                    if current_ms - wanted_ms >= tolerance_ms =>
                 {
                     if !columns.is_empty() && current_ms - wanted_ms > OUTLIVES_MAX_MS {
                         plan.warnings.push(NOT_SHORTENED.to_owned());
                     }
                 }
                 (Some(Expiry::At(from_ms)), Some(to)) => {
-                    let renewal = Renewal { is_static, from_ms, to };
+                    let renewal = Renewal { is_static, from_ms, to, has_edit };
                     if self.layout.mode == ConflictMode::Merge {
-                        self.check_conditions(is_static).await?;
                         plan.renewals.push(renewal);
+                        if has_edit {
+                            continue;
+                        }
+                        self.check_conditions(is_static).await?;
                     } else if let Some(found) = self.row_to_renew(&renewal, stored).await? {
                         // Another client may have renewed the row since the first read.
                         let to = found.expiry.map_or(to, |expiry| expiry.max(to));

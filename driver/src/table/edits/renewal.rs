@@ -1,20 +1,23 @@
 //! Gives all values of an expiring row, and its marker, a later expiry.
 //!
 //! A renewal must not undo another client's write. In a siblings table it is one write with the
-//! context of the read. In a merge table it follows the edit, as a conditional batch. `lww` has the
-//! third mode.
+//! context of the read. In a merge table it is a conditional batch. That includes the edit, because
+//! other clients' renewals would undo a plain write. `lww` has the third mode.
 
+use std::slice;
 use std::time::Duration;
 
 use bytes::Bytes;
 use types::Consistency;
 
 use super::RowEditor;
+use super::attempts::Repetition;
 use super::layout::StoredRow;
 use super::snapshot::{self, Snapshot, StoredColumn};
-use super::terms::ColumnEdit;
+use super::terms::{ColumnEdit, Edit, Term};
 use super::write::{Expiry, Using, Write};
 use crate::pace::{Backoff, now};
+use crate::table::cells::Cells;
 use crate::{Answer, Context, TableError, TypedRow};
 
 /// For how long a renewal is repeated while other clients keep changing the row.
@@ -26,6 +29,8 @@ pub(super) struct Renewal {
     /// The expiry that the change has read.
     pub(super) from_ms: i64,
     pub(super) to: Expiry,
+    /// Whether the conditional batch includes the edit.
+    pub(super) has_edit: bool,
 }
 
 type NamedValues<'a> = Vec<(&'a str, Option<Bytes>)>;
@@ -83,25 +88,27 @@ impl RowEditor<'_> {
         self.snapshot(is_static, None, majority).await.map(drop)
     }
 
-    /// Renews a row of a merge table. `since` covers the edit, which was written if `is_edited`.
+    /// Renews a row of a merge table. `since` covers what the change has read or written.
     pub(super) async fn renew_merged<T: TypedRow>(
         &mut self,
         renewal: &Renewal,
-        since: Option<&Context>,
-        is_edited: bool,
+        (stored, edit): (&StoredRow, &Edit),
+        since: &Context,
     ) -> Result<(), TableError> {
+        let edits: Vec<_> = edit.of_part(renewal.is_static).filter(|_| renewal.has_edit).collect();
         let deadline = now() + RENEWAL_LIMIT;
         let mut pace = Backoff::default();
         loop {
-            let error = match self.try_renewal::<T>(renewal, since).await {
+            let error = match self.try_renewal::<T>(renewal, (stored, &edits), since).await {
                 Ok(true) => return Ok(()),
-                Ok(false) => None,
-                Err(error) if error.is_passing() || error.may_have_applied() => Some(error),
-                Err(error) => return Err(renewal_failed(error, is_edited)),
+                Ok(false) => self.row.refused("other clients keep changing the row"),
+                // A repeated edit would hide the writes made in between.
+                Err(error) if error.may_have_applied() && renewal.has_edit => return Err(error),
+                Err(error) if error.is_passing() || error.may_have_applied() => error,
+                Err(error) => return Err(error),
             };
             if now() >= deadline {
-                let contended = || self.row.refused("other clients keep changing the row");
-                return Err(renewal_failed(error.unwrap_or_else(contended), is_edited));
+                return Err(error);
             }
             pace.pause().await;
         }
@@ -117,27 +124,66 @@ impl RowEditor<'_> {
     async fn try_renewal<T: TypedRow>(
         &mut self,
         renewal: &Renewal,
-        since: Option<&Context>,
+        (stored, edits): (&StoredRow, &[&ColumnEdit]),
+        since: &Context,
     ) -> Result<bool, TableError> {
-        let found = self.snapshot(renewal.is_static, since, Some(self.majority_level())).await?;
-        let found = self.unless_gone(found, renewal)?;
-        let Some(found) = found.filter(|found| found.expiry < Some(renewal.to)) else {
+        let level = Some(self.majority_level());
+        let found = self.snapshot(renewal.is_static, Some(since), level).await?;
+        let Some(found) = self.unless_gone(found, renewal)? else {
+            // A delete keeps a concurrent edit, but not the rest of the row.
+            if renewal.has_edit {
+                let using = Using::context(&stored.context).expiring(Some(renewal.to));
+                let terms = edits.iter().flat_map(|edit| edit.named_terms());
+                self.send(self.update(renewal.is_static, terms, using), Repetition::Never).await?;
+            }
             return Ok(true);
         };
+        if !renewal.has_edit && found.expiry >= Some(renewal.to) {
+            return Ok(true);
+        }
         let shown = found.columns.iter().map(|it| (it.name.as_str(), it.values[0].clone()));
         let shown: NamedValues<'_> = shown.collect();
         let mut values = shown.clone();
         self.apply_rules::<T>(&found.row, &mut values)?;
         values.retain(|(_, value)| value.is_some());
-        let using = Using::default().expiring(Some(renewal.to));
-        let batch = Write::batch(vec![
+        let using = Using::default().expiring(found.expiry.max(Some(renewal.to)));
+        let mut writes = vec![
             self.condition(renewal.is_static, &shown),
-            self.insert(renewal.is_static, values, using),
-        ]);
+            self.insert(renewal.is_static, values, using.clone()),
+        ];
+        if renewal.has_edit {
+            let rebased = edits.iter().map(|edit| self.rebased::<T>(edit, stored, &found.row));
+            let rebased = rebased.collect::<Result<Vec<_>, _>>()?;
+            let terms = edits.iter().zip(&rebased).flat_map(|(edit, rebased)| {
+                let terms = rebased.as_ref().map_or(&edit.terms[..], slice::from_ref);
+                terms.iter().map(|term| (edit.column.name.as_str(), term))
+            });
+            writes.push(self.update(renewal.is_static, terms, using));
+        }
+        let batch = Write::batch(writes);
         let statement = self.row.statements.cached(batch.text);
         let answer = self.row.ask(self.row.level, &statement, batch.values, false).await;
         let answer = answer.and_then(Answer::read).map_err(|error| self.row.write_failed(error))?;
         answer.applied().map_err(|error| self.row.unreadable::<()>(error.to_string(), true))
+    }
+
+    /// If another client has assigned the same column since `stored`, its rule merges both values.
+    fn rebased<T: TypedRow>(
+        &self,
+        edit: &ColumnEdit,
+        stored: &StoredRow,
+        current: &StoredRow,
+    ) -> Result<Option<Term>, TableError> {
+        let at = edit.column.index;
+        let is_known = |version: &Cells| stored.versions.iter().any(|old| old[at] == version[at]);
+        if !self.reads_hidden || !edit.assigns() || current.versions.iter().all(is_known) {
+            return Ok(None);
+        }
+        let mut row = current.clone();
+        row.versions.insert(0, current.versions[0].clone());
+        row.versions[0][at].clone_from(&edit.value);
+        let merged = self.layout.encode(&self.merged::<T>(&row)?);
+        Ok(Some(Term::Assign(merged.map_err(|why| self.row.unfit::<T>(why))?.swap_remove(at))))
     }
 
     /// A renewal replaces hidden values, so a column that has some gets the result of its rule.

@@ -55,7 +55,7 @@ pub(super) enum Effect {
 pub(super) struct ColumnEdit {
     pub(super) column: MappedColumn,
     pub(super) terms: Vec<Term>,
-    /// The whole value after the terms, in a siblings table.
+    /// The whole value after the terms.
     pub(super) value: Option<Bytes>,
     pub(super) effect: Effect,
     /// Whether siblings differ in the column.
