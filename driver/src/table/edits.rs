@@ -5,6 +5,7 @@
 
 mod attempts;
 mod change;
+mod conditional;
 mod expiry;
 mod layout;
 mod lww;
@@ -26,7 +27,7 @@ use self::layout::StoredRow;
 use self::write::Write;
 use super::cells::Cells;
 use super::place::RowAccess;
-use super::statements::relations;
+use super::statements::{Statement, relations};
 use super::{RowRef, TableError, TypedRow};
 use crate::values::Cell;
 use crate::{ConflictMode, Context, ExecuteError, ServerErrorKind, Versions};
@@ -34,10 +35,6 @@ use crate::{ConflictMode, Context, ExecuteError, ServerErrorKind, Versions};
 const READ_AT_ONE: &str = "too few replicas are reachable: the row was read at ONE, and may be old";
 const NOT_READ: &str = "the row was unreachable and counts as empty, so nothing is removed";
 const SLOPPY_HINT: &str = "; with sloppy(), the driver accepts an old or empty row instead";
-
-/// The context that an application gets for an unreachable row. It differs from the empty context,
-/// with which a delete would remove the whole row.
-const UNREAD_CONTEXT: &[u8] = &[0];
 
 /// One row, with the layout of one Rust type.
 pub(super) struct RowEditor<'s> {
@@ -64,10 +61,7 @@ impl<'s> RowEditor<'s> {
     }
 
     pub(super) async fn read<T: TypedRow>(mut self) -> Result<Versions<T>, TableError> {
-        let mut stored = self.fetch(None, self.row.level, &[]).await?;
-        if stored.is_incomplete && stored.context.is_nothing() && !self.is_lww() {
-            stored.context = Context::from_bytes(UNREAD_CONTEXT);
-        }
+        let stored = self.fetch(None, self.row.level, &[]).await?;
         self.versions(stored, false)
     }
 
@@ -81,14 +75,20 @@ impl<'s> RowEditor<'s> {
         Write { text, ..write }
     }
 
-    async fn send(&self, write: Write, repetition: Repetition) -> Result<QueryResult, TableError> {
-        let Write { text, mut values } = write;
+    /// Unlike a write, its preparation never has an unknown outcome.
+    async fn prepare(&self, text: String) -> Result<Arc<Statement>, TableError> {
         let statement = self.row.statements.cached(text);
         let mut attempts = Attempts::new();
-        // Unlike the write, its preparation never has an unknown outcome.
         while let Err(error) = statement.prepared(self.row.session).await {
             attempts.read_failed(error).await.map_err(|error| self.row.read_failed(error))?;
         }
+        Ok(statement)
+    }
+
+    async fn send(&self, write: Write, repetition: Repetition) -> Result<QueryResult, TableError> {
+        let Write { text, mut values } = write;
+        let statement = self.prepare(text).await?;
+        let mut attempts = Attempts::new();
         loop {
             if attempts.drops_context(repetition) {
                 values.0[0] = Cell::Null;

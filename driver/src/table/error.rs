@@ -160,8 +160,8 @@ pub enum TableError {
         /// What the change needs.
         why: &'static str,
     },
-    /// The edit is written with the row's old expiry, but the row may not be renewed. A change that
-    /// edits nothing tries that again.
+    /// The edit is written, but the row may not be renewed. A change that edits nothing tries that
+    /// again.
     #[error("the edit is written, but the row may keep its old expiry: {source}")]
     NotRenewed {
         /// Why the renewal has failed.

@@ -127,11 +127,11 @@ pub struct RowRef<'s, K> {
 /// The result of a delete.
 ///
 /// ```no_run
-/// use starling_driver::{Context, Session, TableError};
+/// use starling_driver::{Session, TableError};
 ///
 /// async fn example(session: &Session) -> Result<(), TableError> {
 ///     let alice = session.table("shop.carts").key(("alice",));
-///     let removal = alice.delete(&Context::nothing()).await?;
+///     let removal = alice.delete_all().await?;
 ///     if removal.left > 0 {
 ///         println!("another client wrote too: {} versions", removal.left);
 ///     }
@@ -232,25 +232,38 @@ impl<K: SerializeRow> RowRef<'_, K> {
         Box::pin(RowEditor::open::<T, K>(self).await?.write(value, seen)).await
     }
 
-    /// Deletes the versions covered by `seen`. With [`Context::nothing`] it deletes all versions
-    /// that a read at the same consistency level finds.
-    ///
-    /// The context of a sloppy read that has reached no replica is refused. A sloppy handle also
-    /// refuses the empty context.
+    /// Deletes the versions covered by `seen`. The empty context, which a sloppy read can return,
+    /// is refused. The exception is a last-write-wins table, which has no other.
     ///
     /// ```no_run
-    /// use starling_driver::{Context, Session, TableError};
+    /// use starling_driver::{Context, Session};
     ///
-    /// async fn example(session: &Session) -> Result<(), TableError> {
-    ///     let alice = session.table("shop.carts").key(("alice",));
-    ///     let removal = alice.delete(&Context::nothing()).await?;
-    ///     assert_eq!(removal.left, 0, "no concurrent write");
+    /// async fn submit(session: &Session, hidden: &str) -> Result<(), Box<dyn std::error::Error>> {
+    ///     let seen: Context = hidden.parse()?;
+    ///     session.table("shop.carts").key(("alice",)).delete(&seen).await?;
     ///     Ok(())
     /// }
     /// ```
     pub async fn delete(&self, seen: &Context) -> Result<Removal, TableError> {
         let editor = RowEditor::new::<()>(RowAccess::untyped(self).await?).await?;
-        Box::pin(editor.delete(seen)).await
+        Box::pin(editor.delete(Some(seen))).await
+    }
+
+    /// Deletes all versions that a read at the same consistency level finds. A causal session that
+    /// has seen the row must use [`RowRef::delete`] instead ([`TableError::Outdated`]).
+    ///
+    /// ```no_run
+    /// use starling_driver::{Session, TableError};
+    ///
+    /// async fn example(session: &Session) -> Result<(), TableError> {
+    ///     let removal = session.table("shop.carts").key(("alice",)).delete_all().await?;
+    ///     assert_eq!(removal.left, 0, "no concurrent write");
+    ///     Ok(())
+    /// }
+    /// ```
+    pub async fn delete_all(&self) -> Result<Removal, TableError> {
+        let editor = RowEditor::new::<()>(RowAccess::untyped(self).await?).await?;
+        Box::pin(editor.delete(None)).await
     }
 
     /// Adds `amount` to a counter exactly once, and retries for up to 30 seconds. `counter` is the

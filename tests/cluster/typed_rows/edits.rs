@@ -237,10 +237,10 @@ async fn writes_outrank_the_values_that_they_read(
     client: &mut Client,
 ) -> Result<()> {
     let row = order(session, "lww", 3);
+    let ahead_us = wait::wall_us() + 300_000_000;
     client.run(&format!(
         "INSERT INTO app.lww (k, c, note, steps, amounts) VALUES (3, 0, 'ahead', [9], {{9: 9}}) \
-         USING TIMESTAMP {}",
-        wait::wall_us() + 300_000_000
+         USING TIMESTAMP {ahead_us}"
     ))?;
     let wanted = Order {
         note: Some("mine".to_owned()),
@@ -251,7 +251,10 @@ async fn writes_outrank_the_values_that_they_read(
     };
     change(&row, |it| it.clone_from(&wanted)).await?;
     assert_eq!(get(&row).await?, wanted);
-    row.delete(&Context::nothing()).await?;
+    // Another client's renewal would have the timestamp in between.
+    let written = client.rows("SELECT writetime(note) FROM app.lww WHERE k = 3 AND c = 0")?;
+    assert_eq!(written.shown()?, [(ahead_us + 2).to_string()]);
+    row.delete_all().await?;
     ensure!(row.read::<Order>().await?.is_empty());
     change(&row, |it| it.clone_from(&wanted)).await?;
     ensure!(row.read::<Order>().await?.is_empty(), "a tombstone that is ahead wins");
@@ -281,7 +284,7 @@ async fn unsafe_calls_are_refused(session: &Session) -> Result<()> {
         ensure!(error.to_string().contains("sloppy() needs a merge table"), "{error}");
     }
     let row = order(session, "merge", 1);
-    let deleted = session.table("app.merge").sloppy().key((1, 0)).delete(&"".parse()?).await;
+    let deleted = row.delete(&"".parse()?).await;
     ensure!(matches!(deleted, Err(TableError::Refused { .. })), "{deleted:?}");
     ensure!(row.read::<Note>().await?.len() == 1);
     let error = row.change(|_: &mut Note| ()).await.expect_err("it is refused");

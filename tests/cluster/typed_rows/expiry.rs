@@ -222,9 +222,8 @@ async fn a_renewal_covers_the_marker_and_new_columns(logins: &mut Logins<'_>) ->
     logins.expect_steps(4, &["name", "tags", "omitted", "late"], "3 | 3 | 3 | 3")?;
     logins.run("DELETE name, tags, omitted, late FROM $t WHERE k = 4 AND c = 0 IF EXISTS")?;
     logins.expect_steps(4, &[""], "3")?;
-    let renewed = logins.row(4, Some(5_500)).change(|_: &mut Login| ()).await;
-    ensure!(renewed.is_ok() == (logins.mode != "lww"), "{renewed:?}");
-    logins.expect_steps(4, &[""], if renewed.is_ok() { "5" } else { "3" })
+    logins.row(4, Some(5_500)).change(|_: &mut Login| ()).await?;
+    logins.expect_steps(4, &[""], "5")
 }
 
 async fn static_columns_are_a_row_of_their_own(logins: &mut Logins<'_>) -> Result<()> {
@@ -260,6 +259,17 @@ async fn merged_siblings_keep_their_expiry(logins: &mut Logins<'_>) -> Result<()
         table.key((k, 0)).change(|login: &mut Login| login.name = Some("cy".to_owned())).await?;
         logins.expect_steps(k, &["", "name", "tags"], wanted)?;
         assert_eq!(logins.select("name, tags", k)?, ["cy | {-1, 2, 3}"]);
+    }
+    // Without a TTL, the merged row lives as long as its last sibling.
+    for (k, ttls_s) in [(9, [1_500, 3_500]), (10, [3_500, 1_500])] {
+        for ttl_s in ttls_s {
+            logins.run(&format!(
+                "INSERT INTO $t (k, c, omitted) VALUES ({k}, 0, 7) \
+                 USING TTL {ttl_s} AND CONTEXT null"
+            ))?;
+        }
+        logins.row(k, None).change(|login: &mut Login| login.tags.insert(1)).await?;
+        logins.expect_steps(k, &["", "tags", "omitted"], "3 | 3 | 3")?;
     }
     logins.run("INSERT INTO $t (k, c, omitted) VALUES (8, 0, 8) USING CONTEXT null")?;
     let error = table.ttl(9_000).key((8, 0)).change(|_: &mut Login| ()).await.err();
@@ -300,9 +310,10 @@ async fn concurrent_renewals_keep_each_others_edits() -> Result<()> {
     for mode in ["merge", "lww"] {
         let mut logins = Logins::create(&cluster, &session, mode)?;
         logins.insert(1, 1_500)?;
-        let row = logins.row(1, Some(3_500));
         // Each writer replaces its own tag, and counts in its own entry.
         let write = async |writer: i32| {
+            // As if the nodes' clocks differed.
+            let row = logins.row(1, Some(3_500 + writer.unsigned_abs() / 100));
             for round in 0..20 {
                 let edit = |login: &mut Login| {
                     login.tags.remove(&(writer + round - 1));
@@ -316,8 +327,55 @@ async fn concurrent_renewals_keep_each_others_edits() -> Result<()> {
         futures::future::try_join_all([100, 200, 300].map(write)).await?;
         let found = logins.select("tags, amounts", 1)?;
         assert_eq!(found, ["{-1, 2, 119, 219, 319} | {100: 20, 200: 20, 300: 20}"], "{mode}");
+        if mode == "merge" {
+            a_renewing_edit_meets_another_write(&mut logins).await?;
+        }
     }
     cluster.finish()
+}
+
+async fn a_renewing_edit_meets_another_write(logins: &mut Logins<'_>) -> Result<()> {
+    let rules = resolve::columns()
+        .column(|login: &mut Login| &mut login.name, resolve::greatest)
+        .column(|login: &mut Login| &mut login.amounts, resolve::each_key(resolve::greatest))
+        .column(|login: &mut Login| &mut login.size.width, resolve::greatest);
+    let row = logins.session.table("app.merge").rules(rules).ttl(3_500).key((2, 0));
+    let update = |set| format!("UPDATE $t USING TTL 1500 SET {set} WHERE k = 2 AND c = 0");
+    logins.insert(2, 1_500)?;
+    logins.run(&update("amounts = {1: 1, 2: 9}, steps = [1, 2]"))?;
+    let edit = |login: &mut Login| {
+        let theirs = update("name = 'zoe', amounts += {3: 9}, steps += [3], size.width = 9");
+        logins.run(&theirs).expect("the update succeeds");
+        login.name = Some("bob".to_owned());
+        login.amounts = [(2, 2), (3, 3)].into();
+        login.steps.remove(0);
+        login.size = Size { width: Some(1), height: Some(1) };
+    };
+    let left = row.change(edit).await?;
+    let wanted = Login {
+        name: Some("zoe".to_owned()),
+        tags: [-1, 2].into(),
+        amounts: [(2, 2), (3, 9)].into(),
+        steps: vec![2, 3],
+        size: Size { width: Some(9), height: Some(1) },
+    };
+    assert_eq!(left.iter().collect::<Vec<_>>(), [&wanted]);
+
+    // An edit with an earlier context replaces only what that read has returned.
+    logins.row(2, None).change(|login: &mut Login| login.tags.insert(3)).await?;
+    let clear = |login: &mut Login| login.tags.clear();
+    logins.row(2, Some(4_500)).change_since(left.context(), clear).await?;
+    assert_eq!(logins.select("tags", 2)?, ["{3}"]);
+    logins.expect_steps(2, &["", "tags", "omitted"], "4 | 4 | 4")?;
+
+    let row = logins.row(2, Some(5_500));
+    let edit = |login: &mut Login| {
+        logins.run("DELETE FROM $t WHERE k = 2 AND c = 0").expect("the delete succeeds");
+        login.tags.insert(4);
+    };
+    row.change(edit).await?;
+    assert_eq!(logins.select("name, tags, omitted", 2)?, ["null | {4} | null"]);
+    Ok(())
 }
 
 /// The deleter runs before each of the renewal's requests in turn, and after the last.

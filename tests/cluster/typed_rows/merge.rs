@@ -55,7 +55,7 @@ async fn a_row_of_a_merge_table_has_one_version() -> Result<()> {
     assert_eq!(hidden, [(vec![31],)]);
     assert_eq!(session.table("merged").scan().versions::<Person>().all().await?.len(), 1);
     assert_eq!(alice.delete(seen.context()).await?.left, 1, "unseen values stay");
-    assert_eq!(alice.delete(&Context::nothing()).await?.left, 0);
+    assert_eq!(alice.delete_all().await?.left, 0);
     drop(session);
     cluster.finish()
 }

@@ -6,12 +6,12 @@
 
 use types::ValueError;
 
+use super::conditional::ConditionalChange;
 use super::expiry::Plan;
 use super::layout::StoredRow;
-use super::renewal::renewal_failed;
 use super::terms::{ColumnEdit, Edit, Term};
 use super::write::Write;
-use super::{NOT_READ, Repetition, RowEditor, UNREAD_CONTEXT, snapshot};
+use super::{NOT_READ, Repetition, RowEditor, snapshot};
 use crate::{ConflictMode, Context, TableError, TypedRow, Versions};
 
 /// The longest TTL that the nodes accept, 20 years.
@@ -24,8 +24,6 @@ impl RowEditor<'_> {
         since: Option<&Context>,
         change: impl FnOnce(&mut T) -> R,
     ) -> Result<Versions<T>, TableError> {
-        let nothing = Context::nothing();
-        let since = since.map(|it| if it.as_bytes() == UNREAD_CONTEXT { &nothing } else { it });
         self.check_change::<T>(since)?;
         let selectors = snapshot::expiry_selectors(&self.layout);
         let mut stored = self.fetch(since, self.row.level, &selectors).await?;
@@ -38,11 +36,11 @@ impl RowEditor<'_> {
         }
         let was_read = self.is_lww() || !stored.context.is_nothing();
         // The edit of an empty row must not replace the versions that `since` covers.
-        let context = since.filter(|_| was_read).unwrap_or(&stored.context).clone();
-        if was_read && since.is_some_and(Context::is_nothing) {
+        let since = since.filter(|_| was_read);
+        if since.is_some_and(Context::is_nothing) {
             stored.warnings.push(NOT_READ.to_owned());
         }
-        let plan = Box::pin(self.plan(&stored, &edit, &context, since.is_some())).await?;
+        let plan = Box::pin(self.plan(&stored, &edit, since)).await?;
         Box::pin(self.execute(plan, &edit, stored, value)).await
     }
 
@@ -139,12 +137,12 @@ impl RowEditor<'_> {
     /// Sends the writes of a plan, and returns the row after them. `value` is the edited row.
     async fn execute<T: TypedRow>(
         &mut self,
-        plan: Plan,
+        plan: Plan<'_>,
         edit: &Edit,
         stored: StoredRow,
         value: T,
     ) -> Result<Versions<T>, TableError> {
-        let Plan { writes, is_insert, renewals, mut warnings } = plan;
+        let Plan { writes, is_insert, renewals, groups, mut warnings } = plan;
         warnings.extend(stored.warnings.iter().cloned());
         let is_batch = writes.len() > 1;
         let mut is_written = !writes.is_empty();
@@ -155,7 +153,8 @@ impl RowEditor<'_> {
                  edit static columns and merge siblings in calls of their own, without ttl()",
             ));
         }
-        let mut left = (!is_written).then(|| stored.clone());
+        let context = stored.context.clone();
+        let mut left = None;
         if is_written {
             let returns_row = !self.is_lww() && !is_batch && (is_insert || !edit.is_static());
             let write = Write::batch(writes);
@@ -164,11 +163,17 @@ impl RowEditor<'_> {
             warnings.extend(answer.warnings().map(str::to_owned));
             left = returns_row.then(|| self.parse(answer, true)).transpose()?;
         }
-        for renewal in &renewals {
-            let since = left.take().map_or_else(|| stored.context.clone(), |left| left.context);
-            let renewed = Box::pin(self.renew_merged::<T>(renewal, (&stored, edit), &since)).await;
-            renewed.map_err(|error| renewal_failed(error, is_written))?;
-            is_written |= renewal.has_edit;
+        if !renewals.is_empty() {
+            let before: T = self.merged(&stored)?;
+            let before = self.layout.encode(&before).map_err(|why| self.row.unfit::<T>(why))?;
+            let since = left.take().map_or_else(|| context.clone(), |left: StoredRow| left.context);
+            let change =
+                ConditionalChange { renewals: &renewals, groups, since: &since, before: &before };
+            let renewed = Box::pin(self.change_conditionally::<T>(&change)).await;
+            warnings.extend(renewed.map_err(|error| renewal_failed(error, is_written))?);
+            is_written |= !edit.is_empty();
+        } else if !is_written {
+            left = Some(stored);
         }
         if left.is_none() && !self.is_lww() {
             let level =
@@ -185,7 +190,7 @@ impl RowEditor<'_> {
         }
         match left {
             Some(left) => self.versions(StoredRow { warnings, ..left }, is_written),
-            None => Ok(Versions::new(vec![value], stored.context).with_warnings(warnings)),
+            None => Ok(Versions::new(vec![value], context).with_warnings(warnings)),
         }
     }
 
@@ -199,4 +204,9 @@ impl RowEditor<'_> {
             Repetition::Unchanged
         }
     }
+}
+
+/// Returns the error of a renewal in a merge table.
+fn renewal_failed(error: TableError, is_edited: bool) -> TableError {
+    if is_edited { TableError::NotRenewed { source: Box::new(error) } } else { error }
 }

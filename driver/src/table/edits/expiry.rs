@@ -24,33 +24,37 @@ const NOT_SHORTENED: &str =
 const KEEPS_EXPIRY: &str =
     "a value expires as a whole in a siblings table, so one with unedited parts keeps its expiry";
 
-/// By how much a row may outlive the TTL without a warning.
+/// A row that outlives the TTL by less has probably just got the same one from another client.
 const OUTLIVES_MAX_MS: i64 = 60_000;
 
 /// The requests of one change.
 #[derive(Default)]
-pub(super) struct Plan {
+pub(super) struct Plan<'e> {
     /// The statements, which are sent as one batch.
     pub(super) writes: Vec<Write>,
     /// Whether one of them is an INSERT of the row.
     pub(super) is_insert: bool,
     /// The renewals that follow in a merge table.
     pub(super) renewals: Vec<Renewal>,
+    /// The edit, if it is written with those renewals.
+    pub(super) groups: Groups<'e>,
     pub(super) warnings: Vec<String>,
 }
 
 /// The columns of an edit, by their expiry. `None` is the table's default.
-type Groups<'e> = BTreeMap<Option<Expiry>, Vec<&'e ColumnEdit>>;
+pub(super) type Groups<'e> = BTreeMap<Option<Expiry>, Vec<&'e ColumnEdit>>;
 
 impl RowEditor<'_> {
     /// Plans the writes of an edit. It writes nothing, and fails if a renewal is impossible.
-    pub(super) async fn plan(
+    /// `since` is the context of an earlier read.
+    pub(super) async fn plan<'e>(
         &mut self,
         stored: &StoredRow,
-        edit: &Edit,
-        context: &Context,
-        has_earlier_context: bool,
-    ) -> Result<Plan, TableError> {
+        edit: &'e Edit,
+        since: Option<&Context>,
+    ) -> Result<Plan<'e>, TableError> {
+        let context = since.unwrap_or(&stored.context);
+        let is_merge = self.layout.mode == ConflictMode::Merge;
         let wanted = self.wanted_expiry(stored)?;
         let mut plan = Plan::default();
         let mut groups = Groups::new();
@@ -65,13 +69,6 @@ impl RowEditor<'_> {
             } else {
                 snapshot::row_expiry(stored)
             };
-            // A conditional batch has no context, and covers only the regular or static columns.
-            let has_edit = self.layout.mode == ConflictMode::Merge
-                && !has_earlier_context
-                && !columns.is_empty()
-                && edit.of_part(!is_static).next().is_none();
-            // Another client may just have renewed the row, and the edit must still be conditional.
-            let tolerance_ms = if has_edit { OUTLIVES_MAX_MS } else { 0 };
             let mut expiry = current;
             match (current, wanted) {
                 (_, None) => {}
@@ -87,20 +84,20 @@ impl RowEditor<'_> {
                     continue;
                 }
                 (Some(Expiry::At(current_ms)), Some(Expiry::At(wanted_ms)))
-                    if current_ms - wanted_ms >= tolerance_ms =>
+                    if current_ms >= wanted_ms =>
                 {
                     if !columns.is_empty() && current_ms - wanted_ms > OUTLIVES_MAX_MS {
                         plan.warnings.push(NOT_SHORTENED.to_owned());
+                    } else if !columns.is_empty() && is_merge && since.is_none() {
+                        // The other client's next renewal could undo a plain edit.
+                        let to = Expiry::At(current_ms);
+                        plan.renewals.push(Renewal { is_static, from_ms: current_ms, to });
                     }
                 }
                 (Some(Expiry::At(from_ms)), Some(to)) => {
-                    let renewal = Renewal { is_static, from_ms, to, has_edit };
-                    if self.layout.mode == ConflictMode::Merge {
+                    let renewal = Renewal { is_static, from_ms, to };
+                    if is_merge {
                         plan.renewals.push(renewal);
-                        if has_edit {
-                            continue;
-                        }
-                        self.check_conditions(is_static).await?;
                     } else if let Some(found) = self.row_to_renew(&renewal, stored).await? {
                         // Another client may have renewed the row since the first read.
                         let to = found.expiry.map_or(to, |expiry| expiry.max(to));
@@ -124,6 +121,13 @@ impl RowEditor<'_> {
             if !columns.is_empty() {
                 groups.entry(expiry).or_default().extend(columns);
             }
+        }
+        if let Some(renewal) = plan.renewals.first() {
+            if since.is_none() {
+                return Ok(Plan { groups, ..plan });
+            }
+            // A conditional write has no context, so the edit must precede the renewal.
+            self.check_conditions(renewal.is_static).await?;
         }
         let using = if self.is_lww() {
             Using::timestamp(lww::timestamp_after(write_time_us))
@@ -153,7 +157,7 @@ impl RowEditor<'_> {
         stored: &StoredRow,
         columns: &[&ColumnEdit],
         wanted: Expiry,
-        plan: &mut Plan,
+        plan: &mut Plan<'_>,
     ) -> Result<Vec<Expiry>, TableError> {
         let has_old_parts = |edit: &ColumnEdit| edit.effect != Effect::Replaces;
         let is_siblings = self.layout.mode == ConflictMode::Siblings;
@@ -177,7 +181,7 @@ impl RowEditor<'_> {
     }
 
     /// Returns one UPDATE for each expiry.
-    fn updates(&self, groups: &Groups<'_>, using: &Using) -> Vec<Write> {
+    pub(super) fn updates(&self, groups: &Groups<'_>, using: &Using) -> Vec<Write> {
         let update = |columns: &[&ColumnEdit], expiry| {
             let is_static = columns.iter().all(|edit| edit.column.is_static);
             let terms: Vec<(&str, &Term)> =

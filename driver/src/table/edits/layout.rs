@@ -186,6 +186,11 @@ impl Layout {
         decode_cells(&self.decoded_as, cells).map_err(|error| error.to_string())
     }
 
+    /// Reverses [`Self::encode`].
+    pub(super) fn decode_encoded<T: TypedRow>(&self, cells: Cells) -> Result<T, String> {
+        decode_cells(&self.encoded_as, cells).map_err(|error| error.to_string())
+    }
+
     /// Serializes a value with its sets and maps sorted, so that equal values have equal bytes.
     pub(in crate::table) fn encode<T: TypedRow>(&self, value: &T) -> Result<Cells, String> {
         let mut cells = cells(value, &self.encoded_as)?;

@@ -22,12 +22,13 @@ use super::write::{Using, Write};
 use crate::table::statements::{Statements, quote, relations};
 use crate::{Answer, TableError};
 
-/// Returns the current time, or a later one if the row has such a write.
+/// Returns the current time, or a later one if the row has such a write. The result also exceeds
+/// the timestamp with which another client would renew that write.
 #[expect(clippy::disallowed_methods, reason = "last-write-wins orders writes by wall-clock time")]
 pub(super) fn timestamp_after(write_time_us: i64) -> i64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let now_us = i64::try_from(since.as_micros()).unwrap_or(i64::MAX);
-    now_us.max(write_time_us.saturating_add(1))
+    now_us.max(write_time_us.saturating_add(2))
 }
 
 impl RowEditor<'_> {
@@ -47,7 +48,7 @@ impl RowEditor<'_> {
         Ok(timestamp_after(times.filter_map(|time| number(time.as_ref())).fold(0, i64::max)))
     }
 
-    /// Returns the writes that renew a row, and their latest timestamp. The edit must exceed that.
+    /// Returns the writes that renew a row, and the latest timestamp that it had.
     pub(super) fn lww_renewal(
         &self,
         renewal: &Renewal,
@@ -57,11 +58,11 @@ impl RowEditor<'_> {
         let using =
             |time_us: i64| Using::timestamp(time_us.saturating_add(1)).expiring(Some(renewal.to));
         let columns = || found.columns.iter().filter(|column| column.values[0].is_some());
-        let latest_us = columns().flat_map(write_times).flatten().max().ok_or_else(|| {
-            self.row.refused(
-                "ttl() cannot renew a row without values in a last-write-wins table: use write()",
-            )
-        })?;
+        let Some(latest_us) = columns().flat_map(write_times).flatten().max() else {
+            // The row is only a marker, whose timestamp no read shows.
+            let using = Using::timestamp(timestamp_after(0)).expiring(Some(renewal.to));
+            return Ok((vec![self.insert(false, Vec::new(), using)], 0));
+        };
         let mut writes = Vec::new();
         let mut with_marker = Vec::new();
         for column in columns() {
@@ -94,7 +95,7 @@ impl RowEditor<'_> {
         if !renewal.is_static || !with_marker.is_empty() {
             writes.push(self.insert(renewal.is_static, with_marker, using(latest_us)));
         }
-        Ok((writes, latest_us.saturating_add(1)))
+        Ok((writes, latest_us))
     }
 }
 

@@ -29,7 +29,7 @@ pub(super) struct MappedColumn {
 }
 
 /// One assignment to a column.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) enum Term {
     Assign(Option<Bytes>),
     Add(Entries),
@@ -51,7 +51,7 @@ pub(super) enum Effect {
 }
 
 /// What a change writes to one column.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct ColumnEdit {
     pub(super) column: MappedColumn,
     pub(super) terms: Vec<Term>,
@@ -273,6 +273,50 @@ impl ColumnEdit {
         self.terms.iter().map(|term| (self.column.name.as_str(), term))
     }
 
+    /// Adapts the terms to a column that another client has changed from `before` to `current`.
+    /// A value, entry or field that both have assigned is taken from `merged`.
+    pub(super) fn rebase(
+        &mut self,
+        before: Option<&Bytes>,
+        current: Option<&Bytes>,
+        merged: Option<&Bytes>,
+    ) -> Result<(), ValueError> {
+        let MappedColumn { kind, counts, .. } = &self.column;
+        for term in &mut self.terms {
+            match (term, kind) {
+                (Term::Assign(value), _) if current.is_some() => {
+                    *value = merged.cloned();
+                    // As after a plain write, the other client's appended elements stay.
+                    if matches!(kind, CqlType::List(_)) && *value == self.value {
+                        let before = elements(kind, before)?;
+                        let current = elements(kind, current)?;
+                        let mut list = elements(kind, value.as_ref())?;
+                        list.extend_from_slice(current.strip_prefix(&before[..]).unwrap_or(&[]));
+                        *value = Some(serialize(list.len(), &list));
+                    }
+                }
+                (Term::Add(added), CqlType::Map(..)) if counts.is_none() => {
+                    let before = entries(kind, before)?;
+                    let current = entries(kind, current)?;
+                    for (key, value) in entries(kind, merged)? {
+                        if is_assigned(&before, &current, &key) && added.contains_key(&key) {
+                            added.insert(key, value);
+                        }
+                    }
+                }
+                (Term::Field { name, value }, CqlType::User(user)) => {
+                    let place = user.names.iter().position(|known| known == name);
+                    let place = place.expect("the term was made for this type");
+                    if is_assigned(&fields(kind, before)?, &fields(kind, current)?, &place) {
+                        *value = fields(kind, merged)?.remove(&place);
+                    }
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
     /// Whether the terms write values, and remove none.
     fn only_adds(&self) -> bool {
         let has_parts = matches!(self.column.kind, CqlType::List(_) | CqlType::User(_));
@@ -353,6 +397,11 @@ pub(super) fn fields(
         found.extend(field?.1.map(|field| (index, value.slice_ref(field))));
     }
     Ok(found)
+}
+
+/// Whether an entry or a field has got another value that is not null.
+fn is_assigned<K: Ord, V: Eq>(before: &BTreeMap<K, V>, current: &BTreeMap<K, V>, key: &K) -> bool {
+    current.get(key).is_some_and(|value| before.get(key) != Some(value))
 }
 
 fn count_of(value: Option<&Bytes>) -> i32 {

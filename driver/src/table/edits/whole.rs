@@ -2,7 +2,7 @@
 
 use super::terms::Term;
 use super::write::Using;
-use super::{Repetition, RowEditor, UNREAD_CONTEXT};
+use super::{Repetition, RowEditor};
 use crate::kind::is_counter;
 use crate::table::cells::{Cells, cells};
 use crate::{ConflictMode, Context, Removal, TableError, TypedRow, Versions};
@@ -14,6 +14,9 @@ impl RowEditor<'_> {
         value: &T,
         seen: &Context,
     ) -> Result<Versions<T>, TableError> {
+        if self.row.options.is_sloppy && seen.is_nothing() {
+            return Err(self.row.refused("the context is empty: read the row without sloppy()"));
+        }
         let cells = self.writable_cells(value)?;
         let is_whole = self.row.statements.shape.is_whole();
         let mut using = self.replacing(seen).await?;
@@ -46,16 +49,29 @@ impl RowEditor<'_> {
         self.versions(left, true)
     }
 
-    /// Deletes the versions that `seen` covers, or all versions if `seen` is empty.
-    pub(in crate::table) async fn delete(mut self, seen: &Context) -> Result<Removal, TableError> {
-        let deletion = self.deletion(self.replacing(seen).await?);
+    /// Deletes the versions that `seen` covers, or else all versions.
+    pub(in crate::table) async fn delete(
+        mut self,
+        seen: Option<&Context>,
+    ) -> Result<Removal, TableError> {
+        let using = match seen {
+            // A failed sloppy read and a blank field of a web form both give the empty context.
+            Some(seen) if seen.is_nothing() && !self.is_lww() => {
+                return Err(self.row.refused(
+                    "the context is empty: read the row without sloppy(), or use delete_all()",
+                ));
+            }
+            Some(seen) => self.replacing(seen).await?,
+            None => self.replacing(&Context::nothing()).await?,
+        };
+        let deletion = self.deletion(using);
         if self.is_lww() {
             self.send(deletion, Repetition::Unchanged).await?;
             return Ok(Removal { context: Context::nothing(), left: 0 });
         }
         // Counters ignore contexts, so a repetition would erase the increments made in between.
         let has_counter = self.row.statements.shape.other_columns().any(|(_, it)| is_counter(it));
-        let is_repeatable = !has_counter && !seen.is_nothing() && !self.layout.is_strict_merge();
+        let is_repeatable = !has_counter && seen.is_some() && !self.layout.is_strict_merge();
         let repetition = if is_repeatable { Repetition::Unchanged } else { Repetition::Never };
         let answer = self.send(self.returning(deletion), repetition).await?;
         let left = self.parse(answer, true)?;
@@ -70,9 +86,6 @@ impl RowEditor<'_> {
                 return Err(TableError::NoSiblings { table: self.row.statements.table.clone() });
             }
             return Ok(Using::timestamp(Box::pin(self.next_timestamp_us()).await?));
-        }
-        if seen.as_bytes() == UNREAD_CONTEXT || (self.row.options.is_sloppy && seen.is_nothing()) {
-            return Err(self.row.refused("the context is empty: read the row without sloppy()"));
         }
         self.row.check_current(seen)?;
         Ok(if seen.is_nothing() { Using::default() } else { Using::context(seen) })

@@ -123,8 +123,8 @@ impl RowEditor<'_> {
         Write::new(text, attributes.into_iter().chain(self.row.key_values()))
     }
 
-    /// Returns the statement by which the batch of an INSERT applies only if the row exists and
-    /// has these values.
+    /// Returns the statement by which the batch of an INSERT applies only if the row has these
+    /// values. A missing row has only nulls.
     pub(super) fn condition(&self, is_static: bool, columns: &[(&str, Option<Bytes>)]) -> Write {
         let Some((first, _)) = columns.first() else {
             // The row is only a marker, which the INSERT writes again.
@@ -133,10 +133,6 @@ impl RowEditor<'_> {
         };
         let mut write = self.update(is_static, [(*first, &Term::Assign(None))], Using::default());
         write.values.0[0] = Cell::Unset;
-        // A missing row has only nulls too.
-        if columns.iter().all(|(_, value)| value.is_none()) {
-            return Write { text: write.text + " IF EXISTS", ..write };
-        }
         let tests: Vec<_> = columns.iter().map(|(name, _)| quote(name) + " = ?").collect();
         let values = columns.iter().map(|(_, value)| value.clone().map_or(Cell::Null, Cell::Value));
         write.values.0.extend(values);
