@@ -3,14 +3,15 @@
 //! Besides table columns, a file may have two extra columns: the causal context shared by all
 //! versions of a row and, in an error file, the reason why the row failed.
 
+mod object;
+
 use bytes::Bytes;
-use serde_json::{Map, Value as Json};
 use types::{CqlType, Value, ValueError};
 
 use super::CopyError;
 use super::csv::{FIELDS_MAX, Field, FieldForm, Scan};
 use super::dialect::{Dialect, FORMULA_SIGNS, Style, needs_apostrophe};
-use super::jsonl::{self, JsonError};
+use super::jsonl::JsonError;
 use super::options::{FileFormat, Options};
 use super::spelling::{Spelling, is_numeric};
 use super::value::{FieldError, VALUES_MAX};
@@ -285,16 +286,6 @@ impl Layout {
         Ok(())
     }
 
-    fn put_object(&self, row: &[Option<&Bytes>], out: &mut Vec<u8>) -> Result<(), RecordError> {
-        let mut object = Map::new();
-        for (place, name) in self.names().enumerate() {
-            let value = self.value(row, place)?;
-            object.insert(name.to_owned(), value.as_ref().map_or(Json::Null, Value::to_json));
-        }
-        jsonl::put(object, out);
-        Ok(())
-    }
-
     fn value(&self, row: &[Option<&Bytes>], place: usize) -> Result<Option<Value>, RecordError> {
         let kind = self.kind(&self.slots[place]);
         let wrong = |source| RecordError::Value { column: self.name(place), source };
@@ -320,18 +311,7 @@ impl Layout {
                 Scan::Record { fields, len } => Found::Record { len, fields },
                 Scan::Incomplete => Found::Incomplete,
             },
-            FileFormat::Jsonl => {
-                let len = match bytes.iter().position(|byte| *byte == b'\n') {
-                    Some(place) => place + 1,
-                    None if is_end && !bytes.is_empty() => bytes.len(),
-                    None => return Found::Incomplete,
-                };
-                if bytes[..len].iter().all(u8::is_ascii_whitespace) {
-                    Found::Blank { len }
-                } else {
-                    Found::Record { len, fields: Vec::new() }
-                }
-            }
+            FileFormat::Jsonl => object::scan(bytes, is_end),
         }
     }
 
@@ -427,29 +407,6 @@ impl Layout {
         Ok(())
     }
 
-    fn decode_object(&self, text: &[u8], to: &mut Decoded) -> Result<(), RecordError> {
-        let object = parse_object(text)?;
-        to.was_refused = object.contains_key(REASON);
-        let reason = object.get(REASON).and_then(Json::as_str);
-        to.may_have_counted = reason.is_some_and(|it| it.starts_with(MAY_HAVE_COUNTED));
-        for (name, json) in &object {
-            let slot = match self.names().position(|it| it == name) {
-                Some(place) => &self.slots[place],
-                None if name == REASON || name == CONTEXT => continue,
-                None => return Err(RecordError::NoColumn { column: name.clone() }),
-            };
-            let wrong = |source| RecordError::Json { column: name.clone(), source };
-            let value = match slot {
-                Slot::Skipped(_) | Slot::Unnamed => None,
-                slot => jsonl::read(self.kind(slot), json, &self.dialect).map_err(wrong)?,
-            };
-            if let Some(value) = value {
-                self.take(slot, &value, to)?;
-            }
-        }
-        Ok(())
-    }
-
     fn take(&self, slot: &Slot, value: &Value, to: &mut Decoded) -> Result<(), RecordError> {
         let kind = self.kind(slot);
         match slot {
@@ -498,24 +455,9 @@ impl Layout {
                 self.dialect.put(Some(reason), false, out);
                 out.push(b'\n');
             }
-            FileFormat::Jsonl => {
-                let mut object = parse_object(text).unwrap_or_else(|_| {
-                    let text = String::from_utf8_lossy(text).into_owned();
-                    Map::from_iter([("line()".to_owned(), Json::String(text))])
-                });
-                object.insert(REASON.to_owned(), Json::String(reason.to_owned()));
-                jsonl::put(object, out);
-            }
+            FileFormat::Jsonl => object::put_refused(text, reason, out),
         }
     }
-}
-
-/// Parses a JSON line, unless its values would take too much memory.
-fn parse_object(text: &[u8]) -> Result<Map<String, Json>, RecordError> {
-    if jsonl::count_values(text) > VALUES_MAX {
-        return Err(RecordError::TooManyValues);
-    }
-    serde_json::from_slice(text).map_err(|why| RecordError::NoObject { why: why.to_string() })
 }
 
 fn is_empty(value: &Value) -> bool {

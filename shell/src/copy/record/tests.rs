@@ -1,5 +1,6 @@
 use std::path::Path;
 
+use super::object::parse_object;
 use super::*;
 use crate::common::table::example;
 use crate::copy::form::Direction;
