@@ -16,3 +16,4 @@ pub mod retry;
 pub mod screen;
 pub mod state_file;
 pub mod table;
+pub mod text;
