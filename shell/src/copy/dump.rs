@@ -1,18 +1,23 @@
 //! The output file of `COPY TO`, and its checkpoints.
 //!
 //! Invariant: the previous file stays until the export is complete.
+//!
+//! A compressed file is a series of gzip members. Each checkpoint is at the end of one, so that a
+//! resumed export can append the next.
 
 use std::io::{self, IsTerminal as _, Seek as _, SeekFrom, Write as _};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use flate2::Compression;
+use flate2::write::GzEncoder;
 use serde::{Deserialize, Serialize};
 
 use super::CopyError;
 use super::error::of_file;
 use super::form::CopyCommand;
-use super::options::FileFormat;
+use super::options::{FileFormat, is_gzip};
 use super::record::Layout;
 use super::state::CopyState;
 use crate::common::clock::now;
@@ -39,12 +44,16 @@ struct Checkpoint {
 pub(super) struct Dump {
     layout: Layout,
     format: FileFormat,
+    /// Whether the rows are the elements of a JSON array.
+    is_array: bool,
+    is_compressed: bool,
     /// Whether the next text that looks like a formula causes a warning.
     warns_of_formulas: bool,
     out: Out,
     buffer: Vec<u8>,
-    /// The number of bytes and rows written, including those still in the buffer.
+    /// The length of the file, without the buffer.
     bytes: u64,
+    /// The number of rows written, including those still in the buffer.
     rows: u64,
     mark: Checkpoint,
     /// The last saved checkpoint and when it was saved.
@@ -72,16 +81,21 @@ impl Dump {
         layout: Layout,
     ) -> Result<Self, CopyError> {
         let begin = Checkpoint { token: copy.options.begin_token, bytes: 0, rows: 0 };
+        let is_array = copy.options.writes_array(copy.file.as_deref());
+        let is_compressed = copy.file.as_deref().is_some_and(is_gzip);
+        let mut identity = copy.identity(table, &layout);
+        identity.extend(is_array.then_some(", in an array"));
+        identity.extend(is_compressed.then_some(", compressed"));
         let (out, mark) = match &copy.file {
             None => (Out::Standard, begin),
-            Some(path) => {
-                Self::open_file(path.clone(), copy.identity(table, &layout), copy, table, begin)?
-            }
+            Some(path) => Self::open_file(path.clone(), identity, copy, table, begin)?,
         };
         let format = copy.options.format;
         let mut dump = Self {
             layout,
             format,
+            is_array,
+            is_compressed,
             warns_of_formulas: format == FileFormat::Csv && !copy.options.is_given("DIALECT"),
             out,
             buffer: Vec::new(),
@@ -92,7 +106,7 @@ impl Dump {
         };
         if mark.bytes == 0 {
             dump.layout.put_start(copy.options.has_header, &mut dump.buffer);
-            dump.bytes = dump.buffer.len() as u64;
+            dump.buffer.extend(is_array.then_some(b'['));
         }
         Ok(dump)
     }
@@ -156,16 +170,24 @@ impl Dump {
                  spreadsheet runs as a formula: use WITH DIALECT = 'spreadsheet' to keep it as text"
             )));
         }
-        let before = self.buffer.len();
+        if self.is_array {
+            self.buffer.extend_from_slice(if self.rows == 0 { b"\n" } else { b",\n" });
+        }
         self.layout.put_row(row, &mut self.buffer)?;
-        self.bytes += (self.buffer.len() - before) as u64;
+        if self.is_array {
+            self.buffer.pop(); // A comma may precede the line feed.
+        }
         self.rows += 1;
         if self.buffer.len() >= BUFFER { self.flush() } else { Ok(()) }
     }
 
     /// Records that all rows up to `token` are written.
     pub(super) fn reach(&mut self, token: i64) -> Result<(), CopyError> {
-        self.mark = Checkpoint { token, bytes: self.bytes, rows: self.rows };
+        if self.is_compressed {
+            self.flush()?;
+        }
+        let bytes = self.bytes + self.buffer.len() as u64;
+        self.mark = Checkpoint { token, bytes, rows: self.rows };
         if self.saved.0.elapsed() >= SAVE_EVERY { self.save() } else { Ok(()) }
     }
 
@@ -181,6 +203,10 @@ impl Dump {
     }
 
     fn flush(&mut self) -> Result<(), CopyError> {
+        if self.buffer.is_empty() { Ok(()) } else { self.write_buffer() }
+    }
+
+    fn write_buffer(&mut self) -> Result<(), CopyError> {
         match &mut self.out {
             Out::Standard => {
                 let mut stdout = io::stdout().lock();
@@ -194,17 +220,27 @@ impl Dump {
                 written.map_err(CopyError::Output)?;
             }
             Out::File { output, path, .. } => {
+                if self.is_compressed {
+                    self.buffer = compressed(&self.buffer).map_err(of_file(path))?;
+                }
                 output.file.write_all(&self.buffer).map_err(of_file(path))?;
             }
             Out::Closed => {}
         }
+        self.bytes += self.buffer.len() as u64;
         self.buffer.clear();
         Ok(())
     }
 
     /// Finishes the file and returns its row count.
     pub(super) fn finish(mut self) -> Result<u64, CopyError> {
+        if self.is_array {
+            self.buffer.extend_from_slice(b"\n]\n");
+        }
         self.flush()?;
+        if self.bytes == 0 {
+            self.write_buffer()?; // Even an empty gzip file has one member.
+        }
         let out = std::mem::replace(&mut self.out, Out::Closed);
         if let Out::File { output, path, state } = out {
             // The checkpoint must not outlive the partial file.
@@ -240,4 +276,11 @@ impl Drop for Dump {
             note(&error.to_string());
         }
     }
+}
+
+/// Returns one gzip member.
+fn compressed(bytes: &[u8]) -> io::Result<Vec<u8>> {
+    let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
+    encoder.write_all(bytes)?;
+    encoder.finish()
 }

@@ -8,6 +8,7 @@ use driver::{BindError, ExecuteError};
 use super::record::RecordError;
 use crate::common::print::count_of_rows;
 use crate::common::table::TableError;
+use crate::common::text::InvalidText;
 
 /// Why a COPY failed. Work done before the failure is not rolled back.
 #[derive(Debug, thiserror::Error)]
@@ -47,8 +48,13 @@ pub(crate) enum CopyError {
          WITH DELIMITER = '{found}'"
     )]
     Delimiter { header: String, found: char },
-    #[error("{file} is not valid {encoding}")]
-    Encoding { file: String, encoding: &'static str },
+    #[error(
+        "{file}: {error}{}",
+        if *has_mark { "" } else { ", or name its encoding, as in WITH ENCODING = 'cp1252'" }
+    )]
+    Encoding { file: String, error: InvalidText, has_mark: bool },
+    #[error("{file} does not end with the ] of its JSON array: it may be truncated")]
+    OpenArray { file: String },
     #[error(
         "the first line has '{column}', which is not a column of {table}: expected names from \
          {columns}; use SKIPROWS to skip lines above the header, or SKIPCOLS to skip columns"

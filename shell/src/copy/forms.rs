@@ -72,13 +72,14 @@ async fn encodings_delimiters_and_ends_of_lines_make_no_difference() {
             let marked = format!("\u{feff}{text}");
             let with = format!(" AND DELIMITER = '{delimiter}'");
             let as_cp1252 = format!("{with} AND ENCODING = 'cp1252'");
+            let as_utf16 = format!("{with} AND ENCODING = 'utf16'");
             for (form, bytes, with) in [
                 ("utf-8", text.clone().into_bytes(), &with),
                 ("utf-8 with a mark", marked.clone().into_bytes(), &with),
                 ("a mark against ENCODING", marked.clone().into_bytes(), &as_cp1252),
                 ("utf-16le", utf16(&marked, u16::to_le_bytes), &with),
                 ("utf-16be", utf16(&marked, u16::to_be_bytes), &with),
-                ("utf-16le without a mark", utf16(&text, u16::to_le_bytes), &with),
+                ("utf-16le without a mark", utf16(&text, u16::to_le_bytes), &as_utf16),
                 ("cp1252", encoding_rs::WINDOWS_1252.encode(&text).0.into_owned(), &as_cp1252),
             ] {
                 assert_eq!(rows(&bytes, with).await, Ok(right()), "{form} {delimiter:?} {end:?}");
@@ -134,7 +135,7 @@ async fn undetectable_formats_are_reported_with_their_cause() {
     let plain = file(',', "\n");
     let latin = encoding_rs::WINDOWS_1252.encode(&plain).0.into_owned();
     for (bytes, with, cause) in [
-        (latin, "", "name: the field is not UTF-8: set ENCODING"),
+        (latin, "", "line 2 is not valid UTF-8: save the file as UTF-8, or name its encoding"),
         (file(';', "\n").into_bytes(), "", "use WITH DELIMITER = ';'"),
         (
             format!("Prices of 2020\n{plain}").into_bytes(),

@@ -21,7 +21,7 @@ use super::input::Input;
 use super::late::DuplicateCheck;
 use super::ledger::{Ledger, Outcome};
 use super::lookup::Lookup;
-use super::options::Options;
+use super::options::{FileFormat, Options};
 use super::record::Layout;
 use super::records::Records;
 use super::repeats::RepeatWarning;
@@ -92,6 +92,11 @@ pub(super) async fn import(
     if let Some(path) = &copy.file {
         copy.options.detect_format(path, input.ahead(usize::MAX));
     }
+    if copy.options.format == FileFormat::Jsonl {
+        input.expect_json();
+    }
+    // MAXROWS may need only the start of a large file.
+    let text_len = if copy.options.is_given("MAXROWS") { None } else { input.verify().await? };
     let (layout, skip_rows) = header::layout(&copy, table, &mut input).await?;
     let mut options = copy.options.clone();
     options.skip_rows = skip_rows;
@@ -103,7 +108,7 @@ pub(super) async fn import(
     let ledger = Ledger::open(&copy, table, records.layout.clone(), extent, is_empty, start_us)?;
     let key = table.keeps_siblings().then(|| target.key().to_vec());
     let mut feed = Feed::new(records, key, &options, ledger.begin())?;
-    let progress = Progress::new(file_len);
+    let progress = Progress::new(text_len);
     let repeats = RepeatWarning::new(target.replaces_rows().then(|| target.key().to_vec()));
     let imported = write_units(&target, &mut feed, ledger, &options, progress, repeats).await?;
     let outcome = imported.outcome;

@@ -1,5 +1,6 @@
 //! The options of `COPY`: those of cqlsh, under the same names, plus Starling's own.
 
+use std::ffi::OsStr;
 use std::fmt::Write as _;
 use std::num::{NonZeroU16, NonZeroU32, NonZeroUsize};
 use std::path::{Path, PathBuf};
@@ -16,6 +17,7 @@ use super::spelling::Spelling;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum FileFormat {
     Csv,
+    /// JSON objects, which may also be indented or in an array.
     Jsonl,
 }
 
@@ -166,6 +168,7 @@ const OF_ROWS: [&str; 15] = [
     "SKIPCOLS",
     "TTL",
 ];
+const JSON_EXTENSIONS: [&str; 3] = ["jsonl", "ndjson", "json"];
 /// cqlsh's tuning options, which are accepted and ignored.
 const WITHOUT_EFFECT: [&str; 5] =
     ["NUMPROCESSES", "REPORTFREQUENCY", "PAGETIMEOUT", "MINBATCHSIZE", "PREPAREDSTATEMENTS"];
@@ -222,15 +225,23 @@ impl Options {
 
     /// Sets the format of an input file from its name and its first bytes, unless FORMAT is given.
     ///
-    /// Only `.jsonl` decides alone. COPY TO has written CSV under the other names.
+    /// Only `.jsonl` decides alone, because other JSON names may hold an export in CSV.
     pub(super) fn detect_format(&mut self, file: &Path, start: &[u8]) {
         let signs = start.iter().filter(|byte| !byte.is_ascii_whitespace()).take(3);
         let signs: Vec<u8> = signs.copied().collect();
-        let is_json = signs.starts_with(b"{\"") || signs == b"[{\"";
-        let is_jsonl = file.extension().is_some_and(|it| it == "jsonl")
-            || (is_json && has_extension(file, &["jsonl", "ndjson", "json"]));
+        let is_json = signs.starts_with(b"{\"") || signs == b"[{\"" || signs == b"[]";
+        let is_jsonl = content_extension(file).is_some_and(|it| it == "jsonl")
+            || (is_json && has_extension(file, &JSON_EXTENSIONS));
         if !self.is_given("FORMAT") {
             self.format = if is_jsonl { FileFormat::Jsonl } else { FileFormat::Csv };
+        }
+    }
+
+    /// Whether an export writes one JSON array instead of JSON Lines.
+    pub(super) fn writes_array(&self, file: Option<&Path>) -> bool {
+        match self.given.iter().find(|(name, _)| name == "FORMAT") {
+            Some((_, format)) => format.eq_ignore_ascii_case("json"),
+            None => file.is_some_and(|file| has_extension(file, &["json"])),
         }
     }
 
@@ -253,7 +264,8 @@ impl Options {
     }
 
     fn defaults(way: Direction, file: Option<&Path>) -> Self {
-        let is_jsonl = file.is_some_and(|file| has_extension(file, &["jsonl"]));
+        let extensions: &[&str] = if way == Direction::To { &JSON_EXTENSIONS } else { &["jsonl"] };
+        let is_jsonl = file.is_some_and(|file| has_extension(file, extensions));
         Self {
             format: if is_jsonl { FileFormat::Jsonl } else { FileFormat::Csv },
             dialect: Dialect::default(),
@@ -365,6 +377,10 @@ impl Options {
             "SIBLINGS = true exports all versions, so it excludes VERSIONS = 'newest'"
         } else if self.siblings && self.replaces {
             "SIBLINGS = true replaces only the exported versions, so it excludes REPLACE = true"
+        } else if file.is_some_and(|it| has_extension(it, &["parquet"])) && !self.is_given("FORMAT")
+        {
+            "COPY neither reads nor writes Parquet: DuckDB converts it to and from JSON, see \
+             docs/how-to/duckdb.md#parquet"
         } else if file.is_none() && self.resume == Some(true) {
             "RESUME needs a file"
         } else {
@@ -374,8 +390,19 @@ impl Options {
     }
 }
 
+/// Whether an export to this file is compressed.
+pub(super) fn is_gzip(file: &Path) -> bool {
+    file.extension().is_some_and(|it| it.eq_ignore_ascii_case("gz"))
+}
+
+/// Returns the extension that names a file's format, which may precede `.gz`.
+fn content_extension(file: &Path) -> Option<&OsStr> {
+    if is_gzip(file) { Path::new(file.file_stem()?).extension() } else { file.extension() }
+}
+
 fn has_extension(file: &Path, extensions: &[&str]) -> bool {
-    file.extension().is_some_and(|found| extensions.iter().any(|it| found.eq_ignore_ascii_case(it)))
+    let found = content_extension(file);
+    found.is_some_and(|found| extensions.iter().any(|it| found.eq_ignore_ascii_case(it)))
 }
 
 /// An option's name and unparsed value.
@@ -402,8 +429,8 @@ impl RawOption<'_> {
     fn format(&self) -> Result<FileFormat, OptionError> {
         match &*self.value.to_ascii_lowercase() {
             "csv" => Ok(FileFormat::Csv),
-            "jsonl" => Ok(FileFormat::Jsonl),
-            _ => Err(self.wanted("'csv' or 'jsonl'")),
+            "jsonl" | "json" => Ok(FileFormat::Jsonl),
+            _ => Err(self.wanted("'csv', 'json' or 'jsonl'")),
         }
     }
 

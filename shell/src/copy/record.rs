@@ -3,6 +3,7 @@
 //! Besides table columns, a file may have two extra columns: the causal context shared by all
 //! versions of a row and, in an error file, the reason why the row failed.
 
+mod document;
 mod object;
 
 use bytes::Bytes;
@@ -48,6 +49,8 @@ pub(super) struct Layout {
     /// Whether the input was not UTF-8. The error file always is.
     was_decoded: bool,
     slots: Vec<Slot>,
+    /// The value of SKIPCOLS, for the keys of JSON objects.
+    skipped_keys: Vec<String>,
     /// The columns of the table, in the order of the file.
     pub(super) columns: Vec<Column>,
     context_kind: CqlType,
@@ -88,8 +91,10 @@ pub(super) enum RecordError {
     NoObject { why: String },
     #[error("the line has more than {VALUES_MAX} values; an array or object counts as 16")]
     TooManyValues,
-    #[error("the table has no column {column}")]
+    #[error("the table has no column {column}: SKIPCOLS = '{column}' skips it")]
     NoColumn { column: String },
+    #[error("several keys of the object mean the column {column}: keep only one")]
+    KeyTwice { column: String },
 }
 
 /// A decoded record.
@@ -128,6 +133,7 @@ impl Layout {
             spelling: options.spelling.clone(),
             was_decoded: options.encoding.is_some(),
             slots,
+            skipped_keys: options.skip_columns.clone(),
             columns,
             context_kind: CqlType::Blob,
         }
@@ -311,7 +317,7 @@ impl Layout {
                 Scan::Record { fields, len } => Found::Record { len, fields },
                 Scan::Incomplete => Found::Incomplete,
             },
-            FileFormat::Jsonl => object::scan(bytes, is_end),
+            FileFormat::Jsonl => document::scan(bytes, is_end),
         }
     }
 

@@ -1,4 +1,8 @@
 use std::fs;
+use std::io::Write as _;
+
+use flate2::Compression;
+use flate2::write::GzEncoder;
 
 use super::*;
 use crate::common::table::example;
@@ -7,6 +11,16 @@ use crate::copy::options::Options;
 
 fn layout() -> Layout {
     Layout::new(&Options::new(Direction::From, None, vec![]).unwrap(), example::table().columns)
+}
+
+/// Compresses each part as a member of its own.
+fn gzip<'a>(parts: impl IntoIterator<Item = &'a [u8]>) -> Vec<u8> {
+    let member = |part| {
+        let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
+        encoder.write_all(part).unwrap();
+        encoder.finish().unwrap()
+    };
+    parts.into_iter().flat_map(member).collect()
 }
 
 async fn all(input: &mut Input) -> Vec<(String, FilePosition)> {
@@ -59,17 +73,22 @@ async fn an_unclosed_quote_is_reported_with_its_line() {
 }
 
 #[tokio::test]
-async fn a_non_utf8_file_is_resumed_by_decoded_text_offsets() {
+async fn encoded_and_compressed_files_are_resumed_at_any_record() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("t.csv");
     let text = "\u{feff}1,ü\r2,\"é\ry\"\r3,x";
-    for bytes in
-        [text.as_bytes().to_vec(), text.encode_utf16().flat_map(u16::to_be_bytes).collect()]
-    {
+    let (utf8, utf16) = (text.as_bytes(), text.encode_utf16().flat_map(u16::to_be_bytes));
+    let utf16: Vec<u8> = utf16.collect();
+    for bytes in [utf8.to_vec(), gzip([utf8]), gzip(utf8.chunks(2)), gzip([&*utf16]), utf16] {
         fs::write(&path, bytes).unwrap();
         let mut input = Input::of_file(&path).unwrap();
         input.begin(None).await.unwrap();
+        let (start, end) = (input.spot(), input.verify().await.unwrap());
+        assert!(input.contains(b'x').await.unwrap() && !input.contains(0).await.unwrap());
         let records = all(&mut input).await;
+        assert_eq!(end, Some(records[2].1.bytes));
+        input.go_to(start).unwrap();
+        assert_eq!(all(&mut input).await, records);
         assert_eq!(
             records.iter().map(|(text, _)| &**text).collect::<Vec<_>>(),
             ["1,ü\r", "2,\"é\ry\"\r", "3,x"]
@@ -79,5 +98,31 @@ async fn a_non_utf8_file_is_resumed_by_decoded_text_offsets() {
             input.go_to(*end).unwrap();
             assert_eq!(all(&mut input).await, records[place + 1..]);
         }
+    }
+}
+
+#[tokio::test]
+async fn a_damaged_file_is_refused_before_its_first_row() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("t");
+    let lines = "1,a\n".repeat(CHUNK).into_bytes();
+    let whole = gzip([&*lines]);
+    for (bytes, cause) in [
+        ([&lines, &b"2,\xe9\n"[..]].concat(), "line 262145 is not valid UTF-8"),
+        (whole[..whole.len() - 1].to_vec(), "gzip data is truncated"),
+        (whole[..whole.len() / 2].to_vec(), "gzip data is truncated"),
+        ([&whole, &whole[..5]].concat(), "gzip data is truncated"),
+        (b"[\n{\"a\": [1]},\n".to_vec(), "does not end with the ] of its JSON array"),
+        (b"PAR1\x15\x04".to_vec(), "with DuckDB"),
+    ] {
+        fs::write(&path, bytes).unwrap();
+        let mut input = Input::of_file(&path).unwrap();
+        let checked = async {
+            input.begin(None).await?;
+            input.expect_json();
+            input.verify().await
+        };
+        let error = checked.await.unwrap_err().to_string();
+        assert!(error.contains(cause), "{cause}: {error}");
     }
 }

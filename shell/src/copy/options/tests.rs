@@ -56,7 +56,7 @@ fn invalid_values_list_the_valid_ones() {
     for (name, value, error) in [
         ("HEADER", "maybe", "HEADER must be true or false, not 'maybe'"),
         ("DELIMITER", "||", "DELIMITER must be one ASCII character, not '||'"),
-        ("FORMAT", "xml", "FORMAT must be 'csv' or 'jsonl', not 'xml'"),
+        ("FORMAT", "xml", "FORMAT must be 'csv', 'json' or 'jsonl', not 'xml'"),
         ("MAXREQUESTS", "0", "MAXREQUESTS must be a number from 1 to 4096, not '0'"),
         (
             "ENCODING",
@@ -87,6 +87,9 @@ fn the_file_name_selects_the_json_format() {
     assert_eq!(of("a.jsonl"), FileFormat::Jsonl);
     assert_eq!(of("A.JSONL"), FileFormat::Jsonl);
     assert_eq!(of("a.json.csv"), FileFormat::Csv);
+    assert_eq!(of("a.json"), FileFormat::Jsonl);
+    assert_eq!(of("a.ndjson.GZ"), FileFormat::Jsonl);
+    assert_eq!(of("a.csv.gz"), FileFormat::Csv);
 }
 
 #[test]
@@ -98,11 +101,22 @@ fn other_json_file_names_select_the_format_by_content() {
         ("a.json", "[\n {\"k\": 1}]", FileFormat::Jsonl),
         ("A.JSONL", "{1},2", FileFormat::Csv),
         ("a.json", "1,2", FileFormat::Csv),
+        ("a.json", "[],2", FileFormat::Csv),
+        ("a.json.gz", "[\n]\n", FileFormat::Jsonl),
         ("a.csv", "{\"k\": 1}", FileFormat::Csv),
     ] {
         let mut options = Options::new(Direction::From, None, vec![]).unwrap();
         options.detect_format(Path::new(file), start.as_bytes());
         assert_eq!(options.format, format, "{file} {start}");
+    }
+}
+
+#[test]
+fn the_name_of_a_parquet_file_is_refused_unless_a_format_is_given() {
+    let file = Some(Path::new("a.parquet"));
+    for way in [Direction::To, Direction::From] {
+        assert!(Options::new(way, file, vec![]).unwrap_err().to_string().contains("DuckDB"));
+        assert!(Options::new(way, file, vec![("FORMAT".to_owned(), "csv".to_owned())]).is_ok());
     }
 }
 

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use serde_json::{Map, Value as Json};
 use types::Value;
 
-use super::{CONTEXT, Decoded, Found, Layout, MAY_HAVE_COUNTED, REASON, RecordError, Slot};
+use super::{CONTEXT, Decoded, Layout, MAY_HAVE_COUNTED, REASON, RecordError, Slot};
 use crate::copy::jsonl;
 use crate::copy::value::VALUES_MAX;
 
@@ -29,11 +29,7 @@ impl Layout {
         let reason = object.get(REASON).and_then(Json::as_str);
         to.may_have_counted = reason.is_some_and(|it| it.starts_with(MAY_HAVE_COUNTED));
         for (name, json) in &object {
-            let slot = match self.names().position(|it| it == name) {
-                Some(place) => &self.slots[place],
-                None if name == REASON || name == CONTEXT => continue,
-                None => return Err(RecordError::NoColumn { column: name.clone() }),
-            };
+            let Some(slot) = self.slot_of_key(name, object.keys())? else { continue };
             let wrong = |source| RecordError::Json { column: name.clone(), source };
             let value = match slot {
                 Slot::Skipped(_) | Slot::Unnamed => None,
@@ -45,20 +41,38 @@ impl Layout {
         }
         Ok(())
     }
+
+    /// Returns the slot that one of an object's keys means, or `None` if the key is skipped.
+    fn slot_of_key<'a>(
+        &self,
+        key: &str,
+        keys: impl Iterator<Item = &'a String>,
+    ) -> Result<Option<&Slot>, RecordError> {
+        if let Some(place) = self.names().position(|name| name == key) {
+            return Ok(Some(&self.slots[place]));
+        }
+        let mut skipped = self.skipped_keys.iter().map(String::as_str).chain([REASON, CONTEXT]);
+        if skipped.any(|name| is_alike(name, key)) {
+            return Ok(None);
+        }
+        let mut alike = self.names().zip(&self.slots).filter(|(name, _)| is_alike(name, key));
+        let (Some((name, slot)), None) = (alike.next(), alike.next()) else {
+            return Err(RecordError::NoColumn { column: key.to_owned() });
+        };
+        if keys.filter(|other| is_alike(other, key)).count() > 1 {
+            return Err(RecordError::KeyTwice { column: name.to_owned() });
+        }
+        Ok(Some(slot))
+    }
 }
 
-/// Scans the first record.
-pub(super) fn scan(bytes: &[u8], is_end: bool) -> Found {
-    let len = match bytes.iter().position(|byte| *byte == b'\n') {
-        Some(place) => place + 1,
-        None if is_end && !bytes.is_empty() => bytes.len(),
-        None => return Found::Incomplete,
-    };
-    if bytes[..len].iter().all(u8::is_ascii_whitespace) {
-        Found::Blank { len }
-    } else {
-        Found::Record { len, fields: Vec::new() }
+/// Whether two names differ only in case, or in spaces for underscores.
+fn is_alike(one: &str, other: &str) -> bool {
+    fn plain(name: &str) -> impl Iterator<Item = char> {
+        let lower = name.trim().chars().flat_map(char::to_lowercase);
+        lower.map(|sign| if sign == ' ' { '_' } else { sign })
     }
+    plain(one).eq(plain(other))
 }
 
 /// Writes a record and the reason why it failed.
@@ -73,7 +87,7 @@ pub(super) fn put_refused(text: &[u8], reason: &str, out: &mut Vec<u8>) {
 
 /// Parses a JSON line, unless its values would take too much memory.
 pub(super) fn parse_object(text: &[u8]) -> Result<Map<String, Json>, RecordError> {
-    if jsonl::count_values(text) > VALUES_MAX {
+    if text.len() > VALUES_MAX / 16 && jsonl::count_values(text) > VALUES_MAX {
         return Err(RecordError::TooManyValues);
     }
     serde_json::from_slice(text).map_err(|why| RecordError::NoObject { why: why.to_string() })

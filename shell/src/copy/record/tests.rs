@@ -46,6 +46,13 @@ fn records_of_json_are_rows() {
 }
 
 #[test]
+fn keys_of_json_may_have_any_case_and_may_be_skipped() {
+    let json = layout(&[("FORMAT", "json"), ("SKIPCOLS", "remark")]);
+    let text = r#"{"A": 1, "B": "x", "v_W": "y", "Remark": []}"#;
+    assert_eq!(decoded(&json, text), Ok(row("1", "x", Some("y"))));
+}
+
+#[test]
 fn an_invalid_record_reports_the_cause() {
     let (csv, json) = (layout(&[]), layout(&[("FORMAT", "jsonl")]));
     for (layout, text, error) in [
@@ -60,7 +67,12 @@ fn an_invalid_record_reports_the_cause() {
         (&csv, "y,x,", "a: 'y' is not an int"),
         (&csv, "1,,y", "b belongs to the primary key and must not be null"),
         (&json, "{\"a\": 1}", "b belongs to the primary key and must not be null"),
-        (&json, "{\"c\": 1}", "the table has no column c"),
+        (&json, "{\"c\": 1}", "the table has no column c: SKIPCOLS = 'c' skips it"),
+        (
+            &json,
+            "{\"a\": 1, \"A\": 2}",
+            "several keys of the object mean the column a: keep only one",
+        ),
         (&json, "{\"a\": []}", "a: an array is not an int"),
     ] {
         assert_eq!(decoded(layout, text), Err(error.to_owned()), "{text}");
