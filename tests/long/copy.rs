@@ -3,6 +3,7 @@
 mod bulk;
 mod counters;
 mod cqlsh;
+mod documents;
 mod files;
 mod interrupted;
 mod modes;

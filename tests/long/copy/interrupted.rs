@@ -106,6 +106,28 @@ fn a_dump_that_is_killed_and_one_that_is_interrupted_end_as_one_file() -> Result
 }
 
 #[test]
+fn a_compressed_array_is_resumed_in_both_directions() -> Result<()> {
+    let tables = [create("t", "siblings"), create("u", "siblings")];
+    let place = Place::single("copy-kill-gzip", &[&tables[0], &tables[1]])?;
+    place.write("source.csv", &siblings(10_000))?;
+    place.run(&format!("COPY app.t {COLUMNS} FROM 'source.csv'"))?;
+    for (copy, slowly, state) in [
+        ("COPY app.t TO", "PAGESIZE = 1 AND MAXREQUESTS = 1", "t.json.gz.starling-partial"),
+        ("COPY app.u FROM", "CHUNKSIZE = 300 AND INGESTRATE = 1000", "t.json.gz"),
+    ] {
+        let copy = format!("{copy} 't.json.gz' WITH RESUME = true");
+        let mut child = place.begin(&format!("{copy} AND {slowly}"), &place.path("said"))?;
+        wait_rows(&mut child, &place.path(&format!("{state}.copystate")), 1)?;
+        child.kill()?;
+        child.wait()?;
+        let said = place.run(&copy)?;
+        ensure!(said.contains("continuing after row "), "{said}");
+    }
+    ensure_same(&place.content("u")?, &place.content("t")?)?;
+    place.finish()
+}
+
+#[test]
 fn an_import_continues_when_a_node_dies() -> Result<()> {
     let builder = Cluster::builder("copy-death");
     let mut place = Place::of(builder.start()?, "copy-death", &[&create("t", "siblings")])?;
