@@ -46,7 +46,6 @@ mod ledger;
 mod locks;
 mod lookup;
 mod options;
-mod pitfalls;
 mod record;
 mod records;
 mod repeats;

@@ -4,7 +4,13 @@
 //! 1,"it, too",a\"b,      4 fields: the escape character makes a special character literal
 //! C:\temp,"a\b"          2 fields: before an ordinary character, the escape is itself literal
 //! 2,"",x,                "" is an empty string; an empty field (or the NULL marker) is null
+//! "\=1+1"                an escape keeps a spreadsheet from running a formula
+//! "a\\b","a\\b\, c"      how COPY TO writes backslashes
 //! ```
+//!
+//! An export must differ from a file whose backslashes are data. So it quotes each field that has
+//! one, which other programs do only for a reason. If a delimiter or a line break gives them that
+//! reason, the export escapes the first one.
 //!
 //! The `csv-core` crate cannot do this, for three reasons:
 //!
@@ -14,7 +20,9 @@
 //! - It accepts any input silently. COPY must reject an unclosed quote or text after a closing
 //!   quote, and [detects the dialect](super::detect) from irregular fields.
 
-use super::dialect::{Dialect, Style};
+mod sql;
+
+use super::dialect::{Dialect, Style, is_formula};
 
 /// The maximum number of fields in a record. The rest of a longer record becomes one more field,
 /// because an empty field takes 32 times its size in memory.
@@ -28,6 +36,10 @@ pub(super) struct Field {
     pub(super) is_quoted: bool,
     /// Whether an escape was resolved, which distinguishes the text `\\N` from the marker `\N`.
     has_escape: bool,
+    /// Whether the first delimiter or line break in its quotes was escaped, as in an export.
+    has_mark: bool,
+    /// Whether it begins with an escape character that escapes nothing.
+    has_prefix: bool,
     pub(super) form: FieldForm,
 }
 
@@ -48,12 +60,6 @@ impl Field {
     /// Whether the file has exactly this marker, without quotes or escapes.
     pub(super) fn is_marker(&self, marker: &str) -> bool {
         !self.is_quoted && !self.has_escape && self.bytes == marker.as_bytes()
-    }
-
-    /// Whether the field still has an escape of an SQL dump, such as `\n`.
-    pub(super) fn has_sql_escape(&self) -> bool {
-        let is_escape = |pair: &[u8]| matches!(pair, [b'\\', b'n' | b'r' | b't' | b'\\']);
-        !self.has_escape && self.bytes.windows(2).any(is_escape)
     }
 
     fn mark(&mut self, form: FieldForm) {
@@ -89,6 +95,9 @@ enum At {
 impl Dialect {
     /// Scans the first record. The last record of a file needs no line terminator.
     pub(super) fn scan(&self, bytes: &[u8], is_end: bool) -> Scan {
+        if self.style.is_sql() {
+            return self.scan_sql(bytes, is_end);
+        }
         let mut fields = Vec::new();
         let mut field = Field::default();
         let mut at = At::Start;
@@ -114,10 +123,21 @@ impl Dialect {
                 };
                 let may_be_quote = at == At::Quoted || self.style == Style::Cqlsh;
                 let is_usual = escaped == self.escape || (escaped == self.quote && may_be_quote);
-                field.mark_irregular_if(!is_usual);
+                let is_mark = !is_usual
+                    && at == At::Quoted
+                    && self.style == Style::Starling
+                    && !field.bytes.iter().rev().any(|byte| self.ends_field(*byte));
+                field.has_mark |= is_mark;
+                field.mark_irregular_if(!is_usual && !is_mark);
                 field.has_escape = true;
                 at = Self::push(&mut field, escaped, at);
                 place += 1;
+            } else if self.is_escape(byte, at)
+                && self.style == Style::Starling
+                && field.bytes.is_empty()
+            {
+                field.has_prefix = true;
+                at = Self::push(&mut field, byte, at);
             } else if at == At::Quoted {
                 field.mark_irregular_if(self.is_escape(byte, at));
                 field.bytes.push(byte);
@@ -161,9 +181,14 @@ impl Dialect {
         byte == self.escape && self.escape != self.quote && has_escapes
     }
 
+    /// Whether `byte` is the delimiter or a line break.
+    fn ends_field(&self, byte: u8) -> bool {
+        byte == self.delimiter || matches!(byte, b'\n' | b'\r')
+    }
+
     /// Whether the escape character applies to `next`.
     fn is_escaped(&self, next: u8) -> bool {
-        let is_end = next == self.delimiter || matches!(next, b'\n' | b'\r');
+        let is_end = self.ends_field(next);
         next == self.quote || next == self.escape || (is_end && self.style != Style::Dsbulk)
     }
 
@@ -184,7 +209,16 @@ impl Dialect {
         {
             fields.push(field);
         }
-        for field in fields.iter_mut().filter(|field| !field.is_quoted) {
+        for field in &mut fields {
+            if field.has_prefix && is_formula(&field.bytes[1..]) {
+                field.bytes.remove(0);
+                field.has_escape = true;
+            } else if field.has_prefix || (field.has_mark && !field.bytes.contains(&self.escape)) {
+                field.mark(FieldForm::Irregular);
+            }
+            if field.is_quoted {
+                continue;
+            }
             while field.bytes.pop_if(|byte| self.is_trimmed(*byte)).is_some() {}
             // Every dialect writes the backslash of a null marker as it is.
             if field.form == FieldForm::Irregular && field.is_marker(&self.null) {
@@ -212,32 +246,48 @@ impl Dialect {
             out.push(self.delimiter);
         }
         let Some(text) = field else { return out.extend_from_slice(self.null.as_bytes()) };
-        let has_quotes = self.needs_quotes(text);
-        if has_quotes {
-            out.push(self.quote);
+        if self.style.is_sql() {
+            return self.put_sql(text, out);
         }
-        for byte in text.bytes() {
-            if byte == self.escape || byte == self.quote {
+        let is_guarded = self.is_guarded(text);
+        if !is_guarded && !self.needs_quotes(text) {
+            return out.extend_from_slice(text.as_bytes());
+        }
+        out.push(self.quote);
+        if is_guarded {
+            out.push(self.escape);
+        }
+        let bytes = text.as_bytes();
+        let mut needs_mark = self.style == Style::Starling
+            && bytes.contains(&self.escape)
+            && !bytes.contains(&self.quote);
+        for &byte in bytes {
+            let is_mark = self.ends_field(byte) && std::mem::take(&mut needs_mark);
+            if is_mark || byte == self.escape || byte == self.quote {
                 out.push(self.escape);
             }
             out.push(byte);
         }
-        if has_quotes {
-            out.push(self.quote);
-        }
+        out.push(self.quote);
+    }
+
+    /// Whether a text gets a leading escape, so that a spreadsheet does not run it.
+    fn is_guarded(&self, text: &str) -> bool {
+        is_formula(text.as_bytes())
+            && self.style == Style::Starling
+            && self.escape != self.quote
+            && !self.is_escaped(text.as_bytes()[0])
     }
 
     /// Whether a field needs quotes: it is empty, equals the null marker, or has a special
     /// character.
     fn needs_quotes(&self, text: &str) -> bool {
-        let is_special =
-            |byte| byte == self.delimiter || byte == self.quote || matches!(byte, b'\n' | b'\r');
+        let is_special = |byte| self.ends_field(byte) || byte == self.quote || byte == self.escape;
         text.is_empty()
             || text == self.null
             || text.bytes().any(is_special)
-            || text.trim_matches([' ', '\t']).len() < text.len() // An import would warn or trim.
+            || text.trim_matches([' ', '\t']).len() < text.len() // An import could trim it.
             || text.starts_with('\u{feff}') // It could be taken for a byte order mark.
-            || (self.style == Style::Dsbulk && text.as_bytes().contains(&self.escape))
     }
 }
 
@@ -307,6 +357,23 @@ mod tests {
     }
 
     #[test]
+    fn formulas_get_a_backslash_and_other_texts_do_not() {
+        let written = |text| {
+            let mut out = Vec::new();
+            Dialect::default().put(Some(text), true, &mut out);
+            String::from_utf8(out).unwrap()
+        };
+        for text in ["=1+1", "=", "@SUM(A1)", "-2+LOG10 (3)", "+cmd|x", "-a!b"] {
+            assert_eq!(written(text), format!("\"\\{text}\""));
+            assert_eq!(fields(&written(text)), [quoted(text)]);
+        }
+        for text in ["-5", "-Infinity", "+1 (555) 0100", "@ada", "a=f(x)!"] {
+            assert_eq!(written(text), text);
+        }
+        assert_eq!(fields("\\-5,\\\\=1,\\=1"), [plain("\\-5"), plain("\\=1"), plain("=1")]);
+    }
+
+    #[test]
     fn a_record_without_its_last_quote_is_open() {
         let dialect = Dialect::default();
         for (text, is_open) in [
@@ -335,7 +402,7 @@ mod tests {
     fn dialects() -> impl Strategy<Value = Dialect> {
         let sign = |signs: &'static [u8]| prop::sample::select(signs);
         let null = prop::sample::select(vec!["", "NULL", "-", "\\N"]);
-        let style = prop::sample::select(&Style::ALL[..]);
+        let style = prop::sample::select(&Style::ALL[..5]);
         (sign(b",;|\t"), sign(b"\"'"), sign(b"\\\"'^"), null, style).prop_map(
             |(delimiter, quote, escape, null, style)| {
                 let null = null.to_owned();
@@ -348,7 +415,7 @@ mod tests {
         #[test]
         fn written_records_round_trip(
             dialect in (dialects(), any::<bool>()).prop_map(|(it, trims)| Dialect { trims, ..it }),
-            texts in prop::collection::vec(prop::option::of("[a ,;|\t\"'\\\\^\r\n.NUL-]{0,6}"), 1..5),
+            texts in prop::collection::vec(prop::option::of("[a ,;|\t\"'\\\\^\r\n.NUL=(!-]{0,6}"), 1..5),
         ) {
             let mut out = Vec::new();
             for (place, text) in texts.iter().enumerate() {

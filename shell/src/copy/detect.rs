@@ -5,25 +5,30 @@
 //! The best remaining candidates decide:
 //!
 //! - If they all read the same values, the file is imported.
-//! - If they differ and COPY TO could have written the file byte for byte, it is read as an export,
-//!   with a warning. Exports have no marker, and must be readable without options.
+//! - If they differ and the file is byte for byte what COPY TO writes, it is read as an export. No
+//!   other program [writes backslashes that way](super::csv).
 //! - Otherwise the file is refused, and the error names the option for each candidate.
+//!
+//! The formats of PostgreSQL and MySQL fit too many files to be chosen. They only make a file
+//! ambiguous, and so does their null.
 //!
 //! A regular file is examined completely before its first row is written. A pipe can be read only
 //! once, so there each record is judged by the records up to it.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
 use super::CopyError;
 use super::csv::{Field, FieldForm};
-use super::dialect::Style;
+use super::dialect::{Dialect, SQL_NULL, Style};
 use super::input::Input;
-use super::record::Layout;
+use super::options::Options;
+use super::record::{Layout, REASON};
 
 /// The detectable dialects, in order of preference.
-const STYLES: [Style; 4] = [Style::Starling, Style::Rfc4180, Style::Cqlsh, Style::Dsbulk];
+const STYLES: [Style; 6] =
+    [Style::Starling, Style::Rfc4180, Style::Cqlsh, Style::Dsbulk, Style::Postgresql, Style::Mysql];
 /// How many records are examined between checks for Ctrl-C.
 const YIELD_EVERY: u64 = 4_096;
 
@@ -36,8 +41,10 @@ pub(super) struct Detector {
     /// at another place than the candidates do.
     diverged: Vec<Style>,
     has_backslash: bool,
-    /// Whether all records are well-formed and none ends with a CR, as in an export.
-    is_like_export: bool,
+    /// Whether COPY TO would have written all records exactly so.
+    is_export: bool,
+    /// Whether no option says what a field `\N` means.
+    is_null_open: bool,
     /// The first line that two dialects read differently, for each ordered pair.
     disputes: BTreeMap<(Style, Style), u64>,
     /// The digest of the readings that a pipe's records were imported with.
@@ -79,48 +86,56 @@ enum Fit {
     Malformed,
 }
 
-/// Examines the rest of a regular file, and returns to the current position. Returns `None` if the
-/// file has no backslash, because all dialects then read it alike.
-pub(super) async fn of_file(
-    input: &mut Input,
-    layout: &Layout,
-) -> Result<Option<Detected>, CopyError> {
-    if !input.contains(b'\\').await? {
-        return Ok(None);
-    }
-    let (start, mut detector) = (input.spot(), Detector::new(layout));
-    for count in 1_u64.. {
-        let Some(len) = detector.observe(input).await? else { break };
-        input.skip(len);
-        if detector.has_backslash && detector.candidates.len() + detector.diverged.len() == 1 {
-            break;
-        }
-        if count.is_multiple_of(YIELD_EVERY) {
-            tokio::task::yield_now().await;
-        }
-    }
-    input.go_to(start)?;
-    detector.has_backslash.then(|| detector.choose(input).map(|(_, found)| found)).transpose()
-}
-
 impl Detector {
-    pub(super) fn new(layout: &Layout) -> Self {
+    pub(super) fn new(layout: &Layout, options: &Options) -> Self {
+        let dialect = layout.dialect();
+        let is_escape_known = options.is_given("ESCAPE") || dialect.escape == dialect.quote;
+        let is_possible = |style: &Style| match style {
+            Style::Starling => true,
+            _ if is_escape_known => false,
+            Style::Postgresql => dialect.delimiter == b'\t' || dialect.null == SQL_NULL,
+            _ => true,
+        };
         let candidate = |style| Candidate {
             layout: layout.styled(style),
             is_irregular: false,
             digest: 0,
             latest: None,
         };
-        let candidates = STYLES.into_iter().map(candidate).collect();
-        let (diverged, disputes) = (Vec::new(), BTreeMap::new());
         Self {
-            candidates,
-            diverged,
+            candidates: STYLES.into_iter().filter(is_possible).map(candidate).collect(),
+            diverged: Vec::new(),
             has_backslash: false,
-            is_like_export: true,
-            disputes,
+            is_export: true,
+            is_null_open: !options.is_given("NULL"),
+            disputes: BTreeMap::new(),
             imported: 0,
         }
+    }
+
+    /// Examines the rest of a regular file, and returns to the current position. Returns `None` if
+    /// the file has no backslash, because all dialects then read it alike.
+    pub(super) async fn of_file(
+        mut self,
+        input: &mut Input,
+    ) -> Result<Option<Detected>, CopyError> {
+        if !input.contains(b'\\').await? {
+            return Ok(None);
+        }
+        let start = input.spot();
+        for count in 1_u64.. {
+            let Some(len) = self.observe(input).await? else { break };
+            input.skip(len);
+            let is_settled = self.candidates.len() + self.diverged.len() == 1;
+            if self.has_backslash && is_settled && !self.is_null_open {
+                break;
+            }
+            if count.is_multiple_of(YIELD_EVERY) {
+                tokio::task::yield_now().await;
+            }
+        }
+        input.go_to(start)?;
+        self.has_backslash.then(|| self.choose(input).map(|(_, found)| found)).transpose()
     }
 
     /// Chooses the dialect for the next record of a pipe. Returns `None` if the choice does not
@@ -129,8 +144,13 @@ impl Detector {
         &mut self,
         input: &mut Input,
     ) -> Result<Option<Detected>, CopyError> {
-        if self.observe(input).await?.is_none() || self.candidates[0].latest.is_none() {
+        if self.observe(input).await?.is_none() {
             return Ok(None);
+        }
+        if self.candidates[0].latest.is_none() {
+            // Even a record without backslashes can show that the earlier ones were no export.
+            let is_in_doubt = self.imported != 0 && !self.is_export;
+            return if is_in_doubt { self.choose(input).map(|_| None) } else { Ok(None) };
         }
         let (chosen, detected) = self.choose(input)?;
         let imported = digest(&(self.imported, chosen.latest));
@@ -148,7 +168,7 @@ impl Detector {
 
     /// Reads the next record in each dialect without consuming it, and returns its length.
     async fn observe(&mut self, input: &mut Input) -> Result<Option<usize>, CopyError> {
-        let mut readings = Vec::new();
+        let (mut readings, mut is_export) = (Vec::new(), false);
         for candidate in &self.candidates {
             // A quote that only this dialect leaves open must not swallow the end of the data.
             let has_fit = readings.iter().any(|it: &Reading| it.fit == Fit::Regular);
@@ -163,7 +183,19 @@ impl Detector {
                 Err(CopyError::TooLong { .. }) => (usize::MAX, Vec::new()),
                 Err(error) => return Err(error),
             };
+            if self.is_null_open && fields.iter().any(|field| field.is_marker(SQL_NULL)) {
+                let is_whole = fields.len() == candidate.layout.width();
+                // After an export's escaped quote, another dialect may split a text.
+                if is_whole && !is_export {
+                    let line = input.spot().lines + 1;
+                    return Err(CopyError::NullMarker { file: input.name(), line });
+                }
+            }
             let reading = candidate.reading(len, &fields);
+            if self.is_export && candidate.style() == Style::Starling {
+                is_export = reading.fit == Fit::Regular
+                    && is_exported(candidate.layout.dialect(), &fields, input.ahead(len));
+            }
             let is_plain = reading.fit == Fit::Regular && !input.ahead(len).contains(&b'\\');
             readings.push(reading);
             if is_plain && candidate.style() == Style::Starling {
@@ -175,8 +207,7 @@ impl Detector {
         let best = readings.iter().filter(|it| it.len != usize::MAX).min_by_key(rank);
         let Some(best) = best else { return Ok(None) };
         let text = input.ahead(best.len);
-        let has_cr = text.ends_with(b"\r\n") || text.ends_with(b"\r");
-        self.is_like_export &= !has_cr && best.fit != Fit::Malformed;
+        self.is_export &= is_export || best.fit == Fit::Malformed;
         let has_backslash = text.contains(&b'\\');
         self.has_backslash |= has_backslash;
         for one in readings.iter().filter(|_| has_backslash && best.fit != Fit::Malformed) {
@@ -201,12 +232,18 @@ impl Detector {
                 candidate.digest = digest(&(candidate.digest, candidate.latest));
             }
             candidate.is_irregular |= reading.fit == Fit::Irregular;
-            if reading.len != best.len && reading.fit == Fit::Regular && !candidate.is_irregular {
+            // PostgreSQL has no quotes, so the first line of any quoted text would fit it.
+            let is_first_line = reading.style.is_sql() && reading.len < best.len;
+            if reading.len != best.len
+                && reading.fit == Fit::Regular
+                && !candidate.is_irregular
+                && !is_first_line
+            {
                 self.diverged.push(reading.style);
             }
             reading.len == best.len && reading.fit != Fit::Malformed
         });
-        // Handwritten files are irregular, but they do not imitate cqlsh or DSBulk.
+        // Handwritten files are irregular, but they do not imitate other programs.
         let is_plausible = |it: &Candidate| {
             !it.is_irregular || matches!(it.style(), Style::Starling | Style::Rfc4180)
         };
@@ -216,23 +253,22 @@ impl Detector {
     }
 
     fn choose(&self, input: &Input) -> Result<(&Candidate, Detected), CopyError> {
-        let has_regular = self.candidates.iter().any(|it| !it.is_irregular);
+        let is_regular_csv = |it: &Candidate| !it.is_irregular && !it.style().is_sql();
+        let has_regular = self.candidates.iter().any(is_regular_csv);
         let best = || self.candidates.iter().filter(|it| !(has_regular && it.is_irregular));
         let mut chosen = best().next().expect("a candidate always remains");
         let file = input.name();
-        if !self.diverged.is_empty() || best().any(|it| it.digest != chosen.digest) {
-            let rivals: Vec<_> =
+        let is_disputed = !self.diverged.is_empty() || best().any(|it| it.digest != chosen.digest);
+        if chosen.style().is_sql() || (is_disputed && !self.is_export) {
+            let rivals: BTreeSet<_> =
                 best().map(Candidate::style).chain(self.diverged.clone()).collect();
+            let mut rivals = Vec::from_iter(rivals);
+            if chosen.style().is_sql() && !rivals.contains(&Style::Rfc4180) {
+                rivals.push(Style::Rfc4180); // The file may just have a malformed record.
+            }
             let line = self.disputed_line(chosen.style(), &rivals);
             let advice = rivals.iter().map(|it| it.advice()).collect::<Vec<_>>().join(", or ");
-            if chosen.style() != Style::Starling || chosen.is_irregular || !self.is_like_export {
-                return Err(CopyError::Dialect { file, line, advice });
-            }
-            let remark = format!(
-                "warning: {file}: the backslashes in line {line} are read as escapes, but other \
-                 programs mean something else by them: use WITH {advice}"
-            );
-            return Ok((chosen, Detected { style: Style::Starling, remark: Some(remark) }));
+            return Err(CopyError::Dialect { file, line, advice });
         }
         // DSBulk's dialect also changes how blobs are read, so it is the last resort.
         if chosen.style() == Style::Dsbulk {
@@ -265,7 +301,9 @@ impl Candidate {
             _ => Fit::Malformed,
         };
         let mut values = DefaultHasher::new();
-        for field in fields {
+        // In an error file, the backslashes of a reason are no data.
+        let reason = self.layout.names().position(|name| name == REASON);
+        for (_, field) in fields.iter().enumerate().filter(|(place, _)| Some(*place) != reason) {
             let text = String::from_utf8_lossy(&field.bytes);
             match self.layout.dialect().unwrapped(&text) {
                 _ if field.is_marker(&self.layout.dialect().null) => "".hash(&mut values),
@@ -275,6 +313,17 @@ impl Candidate {
         }
         Reading { style: self.style(), len, fit, values: values.finish() }
     }
+}
+
+/// Whether COPY TO writes these fields as `text`.
+fn is_exported(dialect: &Dialect, fields: &[Field], text: &[u8]) -> bool {
+    let mut written = Vec::with_capacity(text.len());
+    for (place, field) in fields.iter().enumerate() {
+        let value = String::from_utf8_lossy(&field.bytes);
+        let is_null = field.is_marker(&dialect.null);
+        dialect.put((!is_null).then_some(&value), place == 0, &mut written);
+    }
+    written == text.strip_suffix(b"\n").unwrap_or(text)
 }
 
 fn digest(value: &impl std::hash::Hash) -> u64 {

@@ -4,10 +4,12 @@
 //!
 //! ```text
 //!            C:\a      say "hi"         a line feed
-//! starling   C:\\a     "say \"hi\""     as is, in quotes
+//! starling   "C:\\a"   "say \"hi\""     as is, in quotes
 //! rfc4180    C:\a      "say ""hi"""     as is, in quotes    Python's csv, pandas, spreadsheets
 //! cqlsh      C:\\\\a   say \"hi\"       \\n
 //! dsbulk     C:\a      say "hi"         as is, in quotes    inside quotes it escapes like starling
+//! postgresql C:\\a     say "hi"         \n
+//! mysql      C:\\a     say "hi"         after a backslash   with ENCLOSED BY, quotes like starling
 //! ```
 
 use std::borrow::Cow;
@@ -15,7 +17,10 @@ use std::borrow::Cow;
 use super::escapes;
 
 /// The first characters that make a spreadsheet evaluate a cell as a formula.
-pub(super) const FORMULA_SIGNS: [char; 4] = ['=', '+', '-', '@'];
+const FORMULA_SIGNS: [char; 4] = ['=', '+', '-', '@'];
+
+/// How PostgreSQL and MySQL write null.
+pub(super) const SQL_NULL: &str = "\\N";
 
 /// The special characters and markers of a file.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -33,6 +38,10 @@ pub(super) struct Dialect {
     pub(super) literals: Option<Literals>,
     /// Whether spaces and tabs around a field are dropped. Those inside quotes always remain.
     pub(super) trims: bool,
+    /// Whether a MySQL export had `ENCLOSED BY`, if the QUOTE option or the file shows it.
+    pub(super) has_quotes: Option<bool>,
+    /// Whether a CR before a line feed is part of the line end. MySQL does not escape it in text.
+    pub(super) ends_at_crlf: bool,
 }
 
 /// A value of the DIALECT option.
@@ -44,6 +53,10 @@ pub(super) enum Style {
     Spreadsheet,
     Cqlsh,
     Dsbulk,
+    /// The text format of PostgreSQL's COPY.
+    Postgresql,
+    /// The format of MySQL's `SELECT … INTO OUTFILE`.
+    Mysql,
 }
 
 /// The language of single-quoted strings inside collections. Only Python has backslash escapes.
@@ -54,8 +67,15 @@ pub(super) enum Literals {
 }
 
 impl Style {
-    pub(super) const ALL: [Self; 5] =
-        [Self::Starling, Self::Rfc4180, Self::Spreadsheet, Self::Cqlsh, Self::Dsbulk];
+    pub(super) const ALL: [Self; 7] = [
+        Self::Starling,
+        Self::Rfc4180,
+        Self::Spreadsheet,
+        Self::Cqlsh,
+        Self::Dsbulk,
+        Self::Postgresql,
+        Self::Mysql,
+    ];
 
     pub(super) fn name(self) -> &'static str {
         match self {
@@ -64,6 +84,8 @@ impl Style {
             Self::Spreadsheet => "spreadsheet",
             Self::Cqlsh => "cqlsh",
             Self::Dsbulk => "dsbulk",
+            Self::Postgresql => "postgresql",
+            Self::Mysql => "mysql",
         }
     }
 
@@ -71,11 +93,18 @@ impl Style {
     pub(super) fn advice(self) -> String {
         let writers = match self {
             Self::Starling | Self::Spreadsheet => "Starling's COPY TO",
-            Self::Rfc4180 => "Python, pandas or a spreadsheet",
+            Self::Rfc4180 => "pandas, a spreadsheet or most other programs",
             Self::Cqlsh => "cqlsh",
             Self::Dsbulk => "DSBulk",
+            Self::Postgresql => "PostgreSQL's text format",
+            Self::Mysql => "MySQL's INTO OUTFILE",
         };
         format!("DIALECT = '{}' for a file from {writers}", self.name())
+    }
+
+    /// Whether this is the text format of an SQL database, which has tabs and `\N` by default.
+    pub(super) fn is_sql(self) -> bool {
+        matches!(self, Self::Postgresql | Self::Mysql)
     }
 
     /// Whether the dialect doubles quotes and has no escape character.
@@ -96,6 +125,8 @@ impl Default for Dialect {
             booleans: ["True".to_owned(), "False".to_owned()],
             literals: None,
             trims: false,
+            has_quotes: None,
+            ends_at_crlf: true,
         }
     }
 }
@@ -127,7 +158,7 @@ impl Dialect {
     /// Describes the dialect for a state file. Earlier releases wrote the same text, so their
     /// interrupted commands can be resumed.
     pub(super) fn identity(&self) -> String {
-        let Self { style, delimiter, quote, escape, null, booleans, literals, trims } = self;
+        let Self { style, delimiter, quote, escape, null, booleans, literals, trims, .. } = self;
         let trimmed = if *trims { " trimmed" } else { "" };
         let is_default = *style == Style::Starling && literals.is_none();
         let more = if is_default { String::new() } else { format!(" {style:?} {literals:?}") };
@@ -135,6 +166,23 @@ impl Dialect {
             "Dialect {{ delimiter: {delimiter}, quote: {quote}, escape: {escape}, null: {null:?}, \
              booleans: {booleans:?} }}{more}{trimmed}"
         )
+    }
+}
+
+/// Whether a spreadsheet would run this text. After `+`, `-` or `@`, that takes a function call or
+/// a reference to another program, so `-5` and `+1 (555) 0100` are no formulas.
+pub(super) fn is_formula(text: &[u8]) -> bool {
+    let ends_with_name = |before: &[u8]| {
+        let last = before.iter().rfind(|byte| !matches!(byte, b'0'..=b'9' | b' '));
+        last.is_some_and(|byte| byte.is_ascii_alphabetic() || !byte.is_ascii())
+    };
+    match text {
+        [b'=', ..] => true,
+        [b'+' | b'-' | b'@', rest @ ..] => {
+            let has_call = rest.rsplit(|byte| *byte == b'(').skip(1).any(ends_with_name);
+            has_call || rest.contains(&b'|') || rest.contains(&b'!')
+        }
+        _ => false,
     }
 }
 

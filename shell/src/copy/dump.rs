@@ -47,8 +47,6 @@ pub(super) struct Dump {
     /// Whether the rows are the elements of a JSON array.
     is_array: bool,
     is_compressed: bool,
-    /// Whether the next text that looks like a formula causes a warning.
-    warns_of_formulas: bool,
     out: Out,
     buffer: Vec<u8>,
     /// The length of the file, without the buffer.
@@ -96,7 +94,6 @@ impl Dump {
             format,
             is_array,
             is_compressed,
-            warns_of_formulas: format == FileFormat::Csv && !copy.options.is_given("DIALECT"),
             out,
             buffer: Vec::new(),
             bytes: mark.bytes,
@@ -161,15 +158,6 @@ impl Dump {
 
     /// Writes a row that has a cell for each column of the file.
     pub(super) fn put(&mut self, row: &[Option<&Bytes>]) -> Result<(), CopyError> {
-        if self.warns_of_formulas
-            && let Some(column) = self.layout.formula_column(row)
-        {
-            self.warns_of_formulas = false;
-            note(&harmless_lines(&format!(
-                "warning: column {column} has text that begins with =, +, - or @, which a \
-                 spreadsheet runs as a formula: use WITH DIALECT = 'spreadsheet' to keep it as text"
-            )));
-        }
         if self.is_array {
             self.buffer.extend_from_slice(if self.rows == 0 { b"\n" } else { b",\n" });
         }

@@ -65,6 +65,12 @@ pub(crate) enum CopyError {
     /// Several dialects fit the file, and they read it differently.
     #[error("{file}: the backslashes in line {line} are ambiguous: use WITH {advice}")]
     Dialect { file: String, line: u64, advice: String },
+    #[error(
+        "{file}: the \\N in line {line} is ambiguous: use WITH DIALECT = 'postgresql' or 'mysql' \
+         for their text formats, NULL = '\\N' if it is null in CSV, or DIALECT = 'rfc4180' if it \
+         is text"
+    )]
+    NullMarker { file: String, line: u64 },
     /// A later record of a pipe showed that earlier ones were read in the wrong dialect.
     #[error(
         "{file}: the backslashes from line {line} on were read in the wrong dialect: delete the \

@@ -18,7 +18,6 @@ use super::expiry::Expiries;
 use super::frontier::FilePosition;
 use super::input::{Record, line_ends};
 use super::options::Options;
-use super::pitfalls::Pitfalls;
 use super::record::Decoded;
 use super::records::Records;
 
@@ -95,7 +94,6 @@ pub(super) struct Feed {
     begin: Begin,
     /// A unit to which more rows may belong.
     open: Option<Unit>,
-    pitfalls: Pitfalls,
 }
 
 impl Feed {
@@ -110,8 +108,7 @@ impl Feed {
             records.input.go_to(begin.spot)?;
         }
         let (skip_rows, rows_max) = (options.skip_rows, options.rows_max);
-        let pitfalls = Pitfalls::new(options);
-        Ok(Self { records, key, skip_rows, rows_max, begin, open: None, pitfalls })
+        Ok(Self { records, key, skip_rows, rows_max, begin, open: None })
     }
 
     pub(super) fn records(&self) -> &Records {
@@ -148,7 +145,6 @@ impl Feed {
     fn content(&mut self, row: u64, record: Record) -> Content {
         let Record { text, fields, end } = record;
         let line_number = || end.lines + 1 - line_ends(&text);
-        self.pitfalls.check(&self.records, &fields, line_number);
         match self.records.layout.decode(&text, fields) {
             Ok(Decoded { values, context, was_refused, may_have_counted }) => {
                 let time_us = self.begin.time_us.saturating_add_unsigned(row);

@@ -127,7 +127,9 @@ pub(super) async fn import(
             count_of_rows(outcome.without_statics)
         ));
     }
-    Ok(Imported { error_options: options.again(feed.records().detected), ..imported })
+    let records = feed.records();
+    let error_options = options.again(records.detected) + records.quote_option(&options);
+    Ok(Imported { error_options, ..imported })
 }
 
 /// Writes all units, and finishes the ledger.

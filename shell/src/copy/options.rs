@@ -8,7 +8,7 @@ use std::str::FromStr;
 
 use encoding_rs::{Encoding, UTF_8};
 
-use super::dialect::{Dialect, Literals, Style};
+use super::dialect::{Dialect, Literals, SQL_NULL, Style};
 use super::encoding;
 use super::form::Direction;
 use super::spelling::Spelling;
@@ -213,14 +213,14 @@ impl Options {
             options.given.push((name, value));
         }
         options.dialect = options.dialect.styled(options.dialect.style);
+        if options.dialect.style.is_sql() && !options.is_given("DELIMITER") {
+            options.dialect.delimiter = b'\t';
+        }
+        if options.dialect.style.is_sql() && !options.is_given("NULL") {
+            SQL_NULL.clone_into(&mut options.dialect.null);
+        }
         options.check(way, file)?;
         Ok(options)
-    }
-
-    /// Whether the command leaves open how a CSV file escapes its text.
-    pub(super) fn is_dialect_open(&self) -> bool {
-        let is_given = self.is_given("DIALECT") || self.is_given("ESCAPE");
-        self.format == FileFormat::Csv && !is_given && self.dialect.escape != self.dialect.quote
     }
 
     /// Sets the format of an input file from its name and its first bytes, unless FORMAT is given.
@@ -308,7 +308,8 @@ impl Options {
             "RESUME" => self.resume = Some(given.boolean()?),
             "HEADER" => self.has_header = given.boolean()?,
             "DELIMITER" => self.dialect.delimiter = given.sign()?,
-            "QUOTE" => self.dialect.quote = given.sign()?,
+            "QUOTE" if given.value.is_empty() => self.dialect.has_quotes = Some(false),
+            "QUOTE" => (self.dialect.quote, self.dialect.has_quotes) = (given.sign()?, Some(true)),
             "ESCAPE" => self.dialect.escape = given.sign()?,
             "NULL" => given.value.clone_into(&mut self.dialect.null),
             "BOOLSTYLE" => self.dialect.booleans = given.booleans()?,
@@ -354,7 +355,7 @@ impl Options {
         };
         // An escape before an ordinary character is literal, so this marker is unambiguous.
         let is_sql_null =
-            null == "\\N" && ![*delimiter, *quote].contains(&b'\\') && !is_special('N');
+            null == SQL_NULL && ![*delimiter, *quote].contains(&b'\\') && !is_special('N');
         let why = if delimiter == quote || delimiter == escape {
             "DELIMITER must differ from QUOTE and ESCAPE"
         } else if null.contains(is_special) && !is_sql_null {
@@ -365,8 +366,10 @@ impl Options {
             "BEGINTOKEN must be less than ENDTOKEN"
         } else if style.doubles_quotes() && self.is_given("ESCAPE") {
             "this DIALECT doubles quotes and has no ESCAPE"
-        } else if way == Direction::To && !matches!(style, Style::Starling | Style::Spreadsheet) {
-            "COPY TO writes DIALECT = 'starling' or 'spreadsheet'"
+        } else if self.dialect.has_quotes == Some(false) && !style.is_sql() {
+            "QUOTE must be one ASCII character, except in DIALECT = 'mysql'"
+        } else if way == Direction::To && *style != Style::Starling && !style.doubles_quotes() {
+            "COPY TO writes DIALECT = 'starling', 'rfc4180' or 'spreadsheet'"
         } else if *style == Style::Spreadsheet && self.format == FileFormat::Jsonl {
             "DIALECT = 'spreadsheet' needs FORMAT = 'csv'"
         } else if self.dialect.trims && self.format == FileFormat::Jsonl {
@@ -444,8 +447,11 @@ impl RawOption<'_> {
 
     fn style(&self) -> Result<Style, OptionError> {
         let style = Style::ALL.into_iter().find(|it| it.name().eq_ignore_ascii_case(self.value));
-        style
-            .ok_or_else(|| self.wanted("'starling', 'rfc4180', 'spreadsheet', 'cqlsh' or 'dsbulk'"))
+        style.ok_or_else(|| {
+            self.wanted(
+                "'starling', 'rfc4180', 'spreadsheet', 'cqlsh', 'dsbulk', 'postgresql' or 'mysql'",
+            )
+        })
     }
 
     fn literals(&self) -> Result<Literals, OptionError> {

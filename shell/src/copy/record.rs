@@ -11,7 +11,7 @@ use types::{CqlType, Value, ValueError};
 
 use super::CopyError;
 use super::csv::{FIELDS_MAX, Field, FieldForm, Scan};
-use super::dialect::{Dialect, FORMULA_SIGNS, Style, needs_apostrophe};
+use super::dialect::{Dialect, Style, needs_apostrophe};
 use super::jsonl::JsonError;
 use super::options::{FileFormat, Options};
 use super::spelling::{Spelling, is_numeric};
@@ -21,7 +21,7 @@ use crate::common::table::{Column, Role, Scope, Table};
 /// The name of the context column.
 const CONTEXT: &str = "context()";
 /// The name of the reason column in an error file.
-const REASON: &str = "error()";
+pub(super) const REASON: &str = "error()";
 
 /// How the reason of a row begins if its counters may have been added.
 pub(super) const MAY_HAVE_COUNTED: &str = "the row may have counted";
@@ -181,6 +181,11 @@ impl Layout {
         Self { dialect: self.dialect.styled(style), ..self.clone() }
     }
 
+    /// Returns this layout with another dialect.
+    pub(super) fn with_dialect(&self, dialect: Dialect) -> Self {
+        Self { dialect, ..self.clone() }
+    }
+
     pub(super) fn dialect(&self) -> &Dialect {
         &self.dialect
     }
@@ -257,21 +262,10 @@ impl Layout {
         }
     }
 
-    /// Returns the first column whose text a spreadsheet would evaluate as a formula.
-    pub(super) fn formula_column(&self, row: &[Option<&Bytes>]) -> Option<&str> {
-        self.columns.iter().zip(row).find_map(|(column, cell)| {
-            let first = char::from(*(*cell)?.first()?);
-            let is_text = matches!(column.kind, CqlType::Text | CqlType::Ascii);
-            (is_text && FORMULA_SIGNS.contains(&first)).then_some(&*column.name)
-        })
-    }
-
-    /// Returns the first text column whose field passes the test.
-    pub(super) fn text_column(&self, fields: &[Field], test: fn(&Field) -> bool) -> Option<&str> {
-        let passes = |(slot, field): (&Slot, &Field)| {
-            matches!(self.kind(slot), CqlType::Text | CqlType::Ascii) && test(field)
-        };
-        self.names().nth(self.slots.iter().zip(fields).position(passes)?)
+    /// Returns for each field whether it belongs to a text column.
+    pub(super) fn texts(&self) -> Vec<bool> {
+        let is_text = |slot| matches!(self.kind(slot), CqlType::Text | CqlType::Ascii);
+        self.slots.iter().map(is_text).collect()
     }
 
     fn put_fields(&self, row: &[Option<&Bytes>], out: &mut Vec<u8>) -> Result<(), RecordError> {

@@ -1,10 +1,10 @@
 //! The records of an input file, read in the dialect that the command names or the file has.
 
 use super::CopyError;
-use super::detect::{self, Detected, Detector};
+use super::detect::{Detected, Detector};
 use super::dialect::Style;
 use super::input::{Input, Record};
-use super::options::Options;
+use super::options::{FileFormat, Options};
 use super::record::Layout;
 use crate::common::screen::note;
 
@@ -29,12 +29,19 @@ impl Records {
         options: &Options,
     ) -> Result<Self, CopyError> {
         let mut records = Self { input, layout, detected: None, pipe: None, has_remarked: false };
-        if !options.is_dialect_open() {
+        if records.layout.dialect().style == Style::Mysql {
+            records.input.peek(&records.layout).await?; // Waits for the first record of a pipe.
+            let (start, texts) = (records.input.ahead(usize::MAX), records.layout.texts());
+            let dialect = records.layout.dialect().fitted(start, &texts);
+            records.layout = records.layout.with_dialect(dialect);
+        }
+        if options.format != FileFormat::Csv || options.is_given("DIALECT") {
             return Ok(records);
         }
+        let detector = Detector::new(&records.layout, options);
         if records.input.len().is_none() {
-            records.pipe = Some((Detector::new(&records.layout), records.layout.clone()));
-        } else if let Some(detected) = detect::of_file(&mut records.input, &records.layout).await? {
+            records.pipe = Some((detector, records.layout.clone()));
+        } else if let Some(detected) = detector.of_file(&mut records.input).await? {
             records.adopt(detected);
         }
         Ok(records)
@@ -49,6 +56,18 @@ impl Records {
             self.adopt(detected);
         }
         self.input.next(&self.layout).await
+    }
+
+    /// Returns the option that makes a MySQL error file read its quotes as this file did. Its few
+    /// rows may not show that.
+    pub(super) fn quote_option(&self, options: &Options) -> &'static str {
+        let dialect = self.layout.dialect();
+        match dialect.style {
+            Style::Mysql if options.is_given("QUOTE") => "",
+            Style::Mysql if dialect.is_enclosed() => " AND QUOTE = '\"'",
+            Style::Mysql => " AND QUOTE = ''",
+            _ => "",
+        }
     }
 
     fn adopt(&mut self, Detected { style, remark }: Detected) {

@@ -71,17 +71,22 @@ fn an_import_warns_once_about_spaces_and_null_markers_unless_it_has_their_option
         let copy = format!("COPY app.t {way} '{}' {options}", file.display());
         let said = starling(&["shell", &host, "-e", &copy])?.stderr;
         let rows = client.rows("SELECT v FROM app.t WHERE k IN (1, 2)")?;
-        anyhow::Ok((said.matches("without this warning").count(), rows.shown()?.join(" ")))
+        anyhow::Ok((said.matches("ambiguous").count(), rows.shown()?.join(" ")))
     };
     fs::write(&file, "1,\\N\n2,\\N\n")?;
+    assert_eq!(copy("FROM", "WITH DIALECT = 'rfc4180'")?, (0, r"\N \N".to_owned()));
     assert_eq!(copy("FROM", "")?, (1, r"\N \N".to_owned()));
     fs::write(&file, "1,\\N\n2,\\\\N\n")?;
-    for way in ["FROM", "TO", "FROM"] {
+    assert_eq!(
+        copy("FROM", "WITH DIALECT = 'mysql' AND DELIMITER = ','")?,
+        (0, r"null \N".to_owned())
+    );
+    for way in ["TO", "FROM"] {
         assert_eq!(copy(way, r"WITH NULL = '\N'")?, (0, r"null \N".to_owned()));
     }
     assert_eq!(fs::read_to_string(&file)?, "1,\\N\n2,\"\\\\N\"\n");
     fs::write(&file, "1,\\N\n2,a\\nb\n")?;
-    assert_eq!(copy("FROM", r"WITH NULL = '\N'")?, (1, r"null a\nb".to_owned()));
+    assert_eq!(copy("FROM", r"WITH NULL = '\N'")?, (1, r"null \N".to_owned()));
     cluster.finish()
 }
 

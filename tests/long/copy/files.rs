@@ -35,6 +35,29 @@ fn a_dialect_is_detected_or_asked_for_and_the_error_file_keeps_it() -> Result<()
 }
 
 #[test]
+fn the_text_formats_of_sql_databases_need_their_dialect() -> Result<()> {
+    let place = Place::single("copy-sql", &[TABLE])?;
+    for (dialect, file) in [
+        ("'postgresql'", "1\t\"a\"\\nb\\\\\n2\t\\N\n"),
+        ("'mysql'", "1\t\"a\"\\\nb\\\\\n2\t\\N\n"),
+        ("'mysql'", "1,\"\\\"a\\\"\\\nb\\\\\"\n2,\\N\n"),
+    ] {
+        place.write("t.txt", file)?;
+        let said = place.fail("TRUNCATE app.t; COPY app.t FROM 't.txt'")?;
+        ensure!(said.contains("ambiguous") && said.contains(dialect), "{said}");
+        ensure!(place.rows(ALL)?.is_empty(), "a refused file must not be imported in part");
+        place.run(&format!("COPY app.t FROM 't.txt' WITH DIALECT = {dialect}"))?;
+        place.run("COPY app.t TO 't.csv' WITH DIALECT = 'rfc4180'")?;
+        ensure!(place.read("t.csv")? == "1,\"\"\"a\"\"\nb\\\"\n2,\n", "{file:?}");
+    }
+    // The error file alone does not show that these quotes are data.
+    place.write("t.txt", "1\ta\nx\t\"b\"\n")?;
+    let said = place.fail("COPY app.t FROM 't.txt' WITH DIALECT = 'mysql'")?;
+    ensure!(said.contains("AND QUOTE = '' retries them"), "{said}");
+    place.finish()
+}
+
+#[test]
 fn what_cqlsh_exports_arrives_unchanged() -> Result<()> {
     let user_type = "CREATE TYPE app.place (town text, zip int)";
     let table = "CREATE TABLE app.t (k int PRIMARY KEY, l list<text>, p frozen<place>, v text) \
@@ -80,16 +103,23 @@ fn a_list_of_files_is_imported_in_order_and_can_be_resumed() -> Result<()> {
 }
 
 #[test]
-fn formulas_cause_one_warning_and_stay_text_in_the_spreadsheet_dialect() -> Result<()> {
+fn formulas_stay_text_except_in_the_exact_dialect() -> Result<()> {
     let place = Place::single("copy-spreadsheet", &[TABLE])?;
     let mut client = place.cluster.nodes()[0].client()?;
     client.run("INSERT INTO app.t (k, v) VALUES (-1, 'say \"hi\"')")?;
-    ensure!(!place.run("COPY app.t TO 'plain.csv'")?.contains("warning"));
     client.run("INSERT INTO app.t (k, v) VALUES (1, '=1+1')")?;
     client.run("INSERT INTO app.t (k, v) VALUES (2, '@SUM(1)')")?;
     let said = place.run("COPY app.t TO 'plain.csv'")?;
-    ensure!(said.matches("DIALECT = 'spreadsheet'").count() == 1, "{said}");
-    ensure!(place.read("plain.csv")? == "1,=1+1\n2,@SUM(1)\n-1,\"say \\\"hi\\\"\"\n");
+    ensure!(!said.contains("warning"), "{said}");
+    ensure!(place.read("plain.csv")? == "1,\"\\=1+1\"\n2,\"\\@SUM(1)\"\n-1,\"say \\\"hi\\\"\"\n");
+    let rows = place.rows(ALL)?;
+    place.run("TRUNCATE app.t; COPY app.t FROM 'plain.csv'")?;
+    ensure!(place.rows(ALL)? == rows, "{:?}", place.rows(ALL)?);
+    client.run("TRUNCATE app.t")?;
+    cqlsh(&place, &Python::with(CQLSH)?, "COPY app.t FROM 'plain.csv'")?;
+    ensure!(place.rows(ALL)? == rows, "{:?}", place.rows(ALL)?);
+    place.run("COPY app.t TO 'exact.csv' WITH DIALECT = 'rfc4180'")?;
+    ensure!(place.read("exact.csv")? == "1,=1+1\n2,@SUM(1)\n-1,\"say \"\"hi\"\"\"\n");
     let said = place.run("COPY app.t TO 'sheet.csv' WITH DIALECT = 'spreadsheet'")?;
     let sheet = place.read("sheet.csv")?;
     ensure!(sheet == "\u{feff}1,'=1+1\r\n2,'@SUM(1)\r\n-1,\"say \"\"hi\"\"\"\r\n", "{sheet:?}");

@@ -37,11 +37,14 @@ fn round_trip(place: &Place, client: &mut Client, schema: &Schema, turn: usize) 
     let more = more[turn % more.len()];
     let contexts = format!("SIBLINGS = {}", schema.keeps_siblings);
     let copies = [
-        "'t.csv' WITH HEADER = false".to_owned(),
+        "'t.csv'".to_owned(),
         format!("'t.jsonl' WITH {contexts}"),
         format!("'more.csv' WITH {more} AND {contexts}"),
     ];
-    let exports = copies.iter().map(|copy| format!("COPY {table} TO {copy} AND PAGESIZE = 3"));
+    let exports = copies.iter().map(|copy| {
+        let word = if copy.contains("WITH") { "AND" } else { "WITH" };
+        format!("COPY {table} TO {copy} {word} PAGESIZE = 3")
+    });
     place.run(&exports.collect::<Vec<_>>().join("; "))?;
     for copy in copies {
         client.run(&format!("TRUNCATE {table}"))?;

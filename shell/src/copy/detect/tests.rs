@@ -3,9 +3,7 @@ use proptest::test_runner::RngSeed;
 
 use super::*;
 use crate::common::table::example;
-use crate::copy::dialect::Dialect;
 use crate::copy::form::Direction;
-use crate::copy::options::Options;
 
 /// Reads records of a number and a text. Returns the texts and the remarks, or the error.
 async fn read(file: &str, is_pipe: bool) -> Result<(Vec<String>, String), String> {
@@ -13,14 +11,16 @@ async fn read(file: &str, is_pipe: bool) -> Result<(Vec<String>, String), String
     let path = directory.path().join("t.csv");
     std::fs::write(&path, file).unwrap();
     let table = example::of(&[("k".to_owned(), "int"), ("v".to_owned(), "text")]);
-    let plain = Layout::new(&Options::new(Direction::From, None, vec![]).unwrap(), table.columns);
+    let tab = file.starts_with("1\t").then(|| ("DELIMITER".to_owned(), "\t".to_owned()));
+    let options = Options::new(Direction::From, None, Vec::from_iter(tab)).unwrap();
+    let plain = Layout::new(&options, table.columns);
     let mut input = Input::of_file(&path).unwrap();
-    let (mut layout, mut detector) = (plain.clone(), Detector::new(&plain));
+    let (mut layout, mut detector) = (plain.clone(), Detector::new(&plain, &options));
     let (mut texts, mut remarks) = (Vec::new(), String::new());
     loop {
         let detected = match (is_pipe, texts.is_empty()) {
             (true, _) => detector.of_next(&mut input).await,
-            (false, true) => of_file(&mut input, &plain).await,
+            (false, true) => Detector::new(&plain, &options).of_file(&mut input).await,
             (false, false) => Ok(None),
         };
         if let Some(detected) = detected.map_err(|error| error.to_string())? {
@@ -64,13 +64,12 @@ async fn a_file_that_only_one_reading_fits_is_read_that_way() {
 }
 
 #[tokio::test]
-async fn a_possible_export_is_read_as_one_with_a_warning() {
+async fn an_export_is_recognized() {
+    let file = "1,x\n2,\"\\\\\\\\a\"\n3,\"a\\\\n\\, b\"\n4,\"\\=1\"\n5,\"\\\\N\"\n";
     for is_pipe in [false, true] {
-        let (texts, remarks) = read("1,x\n2,a\\\\nb\\\\\\\\c\n", is_pipe).await.unwrap();
-        assert_eq!(texts, ["x", "a\\nb\\\\c"]);
-        for part in ["warning", "line 2", "DIALECT = 'cqlsh'", "DIALECT = 'rfc4180'"] {
-            assert!(remarks.contains(part), "{remarks}");
-        }
+        let (texts, remarks) = read(file, is_pipe).await.unwrap();
+        assert_eq!(texts, ["x", "\\\\a", "a\\n, b", "=1", "\\N"]);
+        assert_eq!(remarks, "");
     }
 }
 
@@ -78,6 +77,14 @@ async fn a_possible_export_is_read_as_one_with_a_warning() {
 async fn any_other_ambiguous_file_is_refused_with_its_possible_dialects() {
     for (file, possible, impossible) in [
         ("1,x\r\n2,a\\\\nb\r\n", ["'rfc4180'", "'cqlsh'"], "'spreadsheet'"),
+        ("1,x\n2,\\\\server\n", ["'rfc4180'", "'starling'"], "'postgresql'"),
+        ("1,x\n2,\"\\\\server, b\"\n", ["'rfc4180'", "'starling'"], "'postgresql'"),
+        ("1,\"x\"\n2,\"\\\\server\"\n", ["'rfc4180'", "'starling'"], "'postgresql'"),
+        ("1,x\n2,\\N\n", ["'postgresql'", "NULL = '\\N'"], "'starling'"),
+        ("1\tx\n2\ta\\nb\n", ["'rfc4180'", "'postgresql'"], "'starling'"),
+        ("1\tx\n2\t5\" a\\\\b\n", ["'mysql'", "'postgresql'"], "'starling'"),
+        ("1\tx\n2\ta\\\nb\n", ["'rfc4180'", "'mysql'"], "'postgresql'"),
+        ("1,\"x\"\n2,\"a\\\nb\"\n", ["'rfc4180'", "'mysql'"], "'postgresql'"),
         ("1,C:\\a\n2,\"b,\\\\\"\n", ["'rfc4180'", "'dsbulk'"], "'starling'"),
     ] {
         for is_pipe in [false, true] {
@@ -90,7 +97,7 @@ async fn any_other_ambiguous_file_is_refused_with_its_possible_dialects() {
 
 #[tokio::test]
 async fn a_pipe_stops_when_a_later_record_disproves_the_dialect() {
-    let error = read("1,a\\\\b\n2,C:\\a\n", true).await.unwrap_err();
+    let error = read("1,\"a\\\\b\"\n2,C:\\a\n", true).await.unwrap_err();
     assert!(error.contains("line 1") && error.contains("'rfc4180'"), "{error}");
 }
 
@@ -125,7 +132,7 @@ proptest! {
 
     /// Python and cqlsh end their lines with CRLF, and pandas and Starling with LF.
     #[test]
-    fn no_file_is_misread_without_naming_its_dialect(
+    fn a_file_is_read_right_or_refused_with_its_dialect(
         (style, end) in prop::sample::select(vec![
             (Style::Starling, "\n"),
             (Style::Rfc4180, "\n"),
@@ -133,20 +140,25 @@ proptest! {
             (Style::Cqlsh, "\r\n"),
             (Style::Dsbulk, "\n"),
         ]),
-        texts in prop::collection::vec("[an,\"\\\\\n]{1,5}", 1..4),
+        texts in prop::collection::vec("[an=N,\"\\\\\n]{1,5}", 1..4),
         is_pipe: bool,
     ) {
         // DSBulk's bare `\"` is the one form that is taken for cqlsh's.
         prop_assume!(style != Style::Dsbulk || !texts.iter().any(|text| text.contains("\\\"")));
+        // A file of such texts is byte for byte an export.
+        prop_assume!(style == Style::Starling || !texts.iter().any(|text| text.contains("\\=")));
         let line = |text: &String| ["1,", &written(style, text), end].concat();
         let file: String = texts.iter().map(line).collect();
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
-        let is_named = |said: &str| said.contains(&style.advice());
+        let is_named = |said: &str| said.contains(&style.advice()) || said.contains("the \\N in");
         match runtime.block_on(read(&file, is_pipe)) {
-            Ok((read, _)) if read == texts => {}
-            Ok((read, remarks)) => {
-                let may_be_export = style != Style::Starling && (end == "\n" || is_pipe);
-                prop_assert!(may_be_export && is_named(&remarks), "{:?}: {:?}", file, read);
+            // Other programs write the same bytes only for texts with such backslashes.
+            Ok((read, _)) => {
+                let is_mimic = |text: &String| ["\\,", "\\\n", "\""].iter().any(|it| text.contains(it));
+                let may_be_export = style != Style::Starling && texts.iter().any(is_mimic);
+                let as_export: Vec<_> = read.iter().map(|it| written(Style::Starling, it)).collect();
+                let is_export = texts.iter().map(|it| written(style, it)).eq(as_export);
+                prop_assert!(read == texts || (may_be_export && is_export), "{:?}: {:?}", file, read);
             }
             Err(error) => {
                 prop_assert!(style != Style::Starling && is_named(&error), "{:?}: {}", file, error);

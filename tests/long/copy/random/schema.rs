@@ -26,8 +26,11 @@ const DURATIONS: &[&str] = &["0s", "-1h", "1y2mo3d4h5ns"];
 /// Parts of text that have a meaning in CSV, CQL, JSON, Python or a spreadsheet.
 const TEXT_PARTS: &[&str] = &[
     "a", "n", " ", ",", ";", ":", "\"", "''", "\\", "\\", "\n", "\r", "\t", "\0", "=", "-", "{",
-    "]", ")", "null", "None", "N/A", "é😀", "\u{feff}",
+    "]", ")", "null", "None", "N/A", "é😀", "\u{feff}", "\\N", "@f(", "|",
 ];
+/// Whole texts that an import could take for a null, a formula, a header or the end of the data.
+const TEXTS: &[&str] =
+    &["\\N", "\\\\a", "=1", "\\=1", "+f(a, b)", " a", "a", "B", "c d", "j", "\\."];
 /// Names of columns and fields.
 const NAMES: &[&str] =
     &["a", "\"B\"", "\"c d\"", "\"e,\"\"f\"", "\"g: h\"", "\"=i\\\"", "j", "\"null\""];
@@ -223,6 +226,7 @@ impl Kind {
         };
         match self {
             Self::Native(_, constants) => (*rng.of_these(constants)).to_owned(),
+            Self::Text if rng.below(3) == 0 => format!("'{}'", rng.of_these(TEXTS)),
             Self::Text => {
                 format!(
                     "'{}'",
