@@ -68,6 +68,7 @@ pub(crate) use form::{CopyCommand, FormError, is_copy};
 pub(crate) use jsonl::json_value;
 
 use form::Direction;
+use lookup::Lookup;
 use options::{Options, Versions};
 use record::Layout;
 use spelling::Spelling;
@@ -98,8 +99,10 @@ impl CopyCommand {
         if let Some(encoding) = self.options.encoding {
             write!(more, ", {}", encoding.name()).expect("writing to a String cannot fail");
         }
-        if self.options.versions == Versions::Newest {
-            more.push_str(", newest versions");
+        match self.options.versions {
+            Versions::All => {}
+            Versions::Newest => more.push_str(", newest versions"),
+            Versions::Last => more.push_str(", last versions"),
         }
         if self.options.replaces {
             more.push_str(", replacing");
@@ -132,6 +135,9 @@ impl Copier<'_> {
         }
         match copy.way {
             Direction::To => Ok(export::export(self.session, copy, &table).await?.to_string()),
+            Direction::From if table.counters.is_empty() && copy.options.adds => {
+                Err(CopyError::NoCounters { table: table.shown() })
+            }
             Direction::From if table.counters.is_empty() => {
                 files::import_all(self.session, copy, &table).await
             }
@@ -152,7 +158,19 @@ impl Copier<'_> {
         if copy.options.replaces {
             return Err(CopyError::CountersReplaced { table: table.shown() });
         }
-        match files::import_all(self.session, copy, table).await {
+        let may_count =
+            copy.columns.is_empty() || copy.columns.iter().any(|it| table.counters.contains(it));
+        let retries = Retries::new(copy.options.attempts_max);
+        let mut copy = copy.clone();
+        if !copy.options.adds {
+            if may_count && !Lookup::new(self.session).is_empty(table, retries).await? {
+                return Err(CopyError::CountersExist { table: table.shown() });
+            }
+            // The import of the error file needs the option, as the table has rows by then.
+            copy.options.given.retain(|(name, _)| name != "ADD");
+            copy.options.given.push(("ADD".to_owned(), "true".to_owned()));
+        }
+        match files::import_all(self.session, &copy, table).await {
             Err(CopyError::Begun { .. } | CopyError::BegunReadOnly { .. }) => Err(refusal()),
             outcome => outcome,
         }

@@ -114,7 +114,7 @@ pub fn write(path: &Path, content: &[u8]) -> io::Result<()> {
 
 /// Follows symbolic links to the name of a regular file, which need not exist. Returns `None` for
 /// anything else, and for the descriptor of a process.
-pub(super) fn regular_target(path: &Path) -> io::Result<Option<PathBuf>> {
+pub(crate) fn regular_target(path: &Path) -> io::Result<Option<PathBuf>> {
     let mut path = path.to_owned();
     for _ in 0..LINKS_MAX {
         let directory = directory_of(&path).canonicalize()?;

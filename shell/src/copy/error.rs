@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use driver::{BindError, ExecuteError};
 
 use super::record::RecordError;
+use super::repeats::CHOICES;
 use crate::common::print::count_of_rows;
 use crate::common::table::TableError;
 use crate::common::text::InvalidText;
@@ -31,9 +32,20 @@ pub(crate) enum CopyError {
     NoSiblings { table: String, mode: &'static str },
     #[error(
         "an interrupted import into {table} cannot be resumed, because some rows may count twice: \
-         TRUNCATE the table or delete the file's rows, and start over WITH RESUME = false"
+         TRUNCATE the table and start over WITH RESUME = false, or delete the file's rows and \
+         also set ADD = true"
     )]
     CountersResumed { table: String },
+    #[error(
+        "{table} has counters and is not empty, so rows could count twice: TRUNCATE it first, or \
+         add the file's values to its counters WITH ADD = true"
+    )]
+    CountersExist { table: String },
+    #[error("ADD does not apply to {table}, which has no counters")]
+    NoCounters { table: String },
+    /// A line differs from an earlier one of its key, which was not held back for it.
+    #[error("line {line} has the key of the row before it, but other values: {CHOICES}")]
+    Repeated { line: u64 },
     #[error("{table} has counters, so its rows cannot have a TTL")]
     CountersExpire { table: String },
     #[error("REPLACE does not apply to {table}: COPY adds to its counters, so truncate it first")]
@@ -97,8 +109,11 @@ pub(crate) enum CopyError {
     #[error("a row of the table cannot be read: {0}")]
     Row(#[from] RecordError),
     /// The number of failed rows exceeded its limit.
-    #[error("stopped after {} that {what}: see {file}", count_of_rows(*failed))]
-    TooManyErrors { failed: u64, what: &'static str, file: String },
+    #[error(
+        "stopped after {} that {what}: see {file}\nfirst failure: {first}",
+        count_of_rows(*failed)
+    )]
+    TooManyErrors { failed: u64, what: &'static str, file: String, first: String },
     #[error(
         "{} failed: see {file} for the reason of each; COPY {table} FROM '{file}' WITH HEADER = \
          true{options} retries them{}",

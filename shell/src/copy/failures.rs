@@ -1,18 +1,20 @@
 //! The error file: rows that were not imported, each with its reason.
 //!
 //! The file is created when the first row fails. It has the format of the input file, so that
-//! importing it retries those rows.
+//! importing it retries those rows. Only its owner may read it, because the input may be private.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Seek as _, SeekFrom, Write as _};
 use std::iter;
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, fchown};
 use std::path::{Path, PathBuf};
 
 use super::CopyError;
 use super::error::of_file;
 use super::options::Options;
 use super::record::Layout;
-use crate::common::file_name::with_suffix;
+use crate::common::file_name::{directory_of, with_suffix};
+use crate::common::output_file::regular_target;
 use crate::common::table::Table;
 
 /// How much of a reason is shown on screen. The error file has the full text.
@@ -88,18 +90,27 @@ impl Failures {
 
     /// Creates the file. An error file from an earlier COPY is first renamed to an unused name.
     fn create(&self) -> io::Result<File> {
-        if self.path.is_file() {
+        if regular_target(&self.path)?.is_none() {
+            return File::options().append(true).open(&self.path);
+        }
+        if self.path.symlink_metadata().is_ok() {
             let ends = iter::once(String::new()).chain((2..).map(|number: u32| number.to_string()));
             let mut names = ends.map(|end| with_suffix(&self.path, &format!(".old{end}")));
             let old = names.find(|name| !name.exists()).expect("there are more numbers than files");
             fs::rename(&self.path, old)?;
         }
-        File::create(&self.path)
+        let file = File::options().write(true).create_new(true).mode(0o600).open(&self.path)?;
+        // In a container, root may write to the directory of a user, who must be able to read the
+        // file. Other users cannot give a file away, and keep it.
+        let directory = directory_of(&self.path).metadata()?;
+        _ = fchown(&file, Some(directory.uid()), Some(directory.gid()));
+        Ok(file)
     }
 
     /// Syncs the file to disk.
     pub(super) fn sync(&self) -> Result<(), CopyError> {
-        self.file.as_ref().map_or(Ok(()), File::sync_data).map_err(of_file(&self.path))
+        let regular = self.file.as_ref().filter(|it| it.metadata().is_ok_and(|it| it.is_file()));
+        regular.map_or(Ok(()), File::sync_data).map_err(of_file(&self.path))
     }
 }
 
@@ -153,6 +164,21 @@ mod tests {
         assert_eq!(read(&directory.path().join("e.old")), "older");
         assert!(read(&directory.path().join("e.old2")).contains("3,z"));
         assert!(read(&directory.path().join("e.old3")).contains("4,z"));
+    }
+
+    #[test]
+    fn an_error_file_is_private_and_belongs_to_the_owner_of_its_directory() {
+        let directory = tempfile::tempdir().unwrap();
+        // Only root can give the directory to another user.
+        _ = std::os::unix::fs::chown(directory.path(), Some(1_234), Some(1_235));
+        let path = directory.path().join("e");
+        fs::write(&path, "older").unwrap();
+        Failures::new(path.clone()).put(&layout(), b"1,x\n", "why").unwrap();
+        let [file, owner] = [&*path, directory.path()].map(|it| it.metadata().unwrap());
+        assert_eq!(
+            (file.mode() & 0o777, file.uid(), file.gid()),
+            (0o600, owner.uid(), owner.gid())
+        );
     }
 
     #[test]

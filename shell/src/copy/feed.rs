@@ -1,17 +1,19 @@
 //! Groups the rows of a file into units that are written independently.
 //!
-//! For a siblings table, adjacent rows with the same primary key form one unit: they are the
-//! versions of one row.
+//! Adjacent rows with the same primary key form one unit, so no checkpoint separates them. In a
+//! siblings table they are the versions of one row. Other tables get one of them: see [`Repeats`].
 //!
-//! For other tables, each row is a unit. In a last-write-wins table it has an explicit write
-//! timestamp: the start time of the COPY plus one microsecond for each earlier row. So later rows
-//! win regardless of write order, retries are idempotent, and concurrent writes by other clients
-//! are not overwritten.
+//! In a last-write-wins table, a row has an explicit write timestamp: the start time of the COPY
+//! plus one microsecond for each earlier row. So later units win regardless of write order, retries
+//! are idempotent, and concurrent writes by other clients are not overwritten.
 
 use std::collections::BTreeSet;
+use std::mem;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use tokio::time::timeout_at;
 
 use super::CopyError;
 use super::expiry::Expiries;
@@ -20,12 +22,16 @@ use super::input::{Record, line_ends};
 use super::options::Options;
 use super::record::Decoded;
 use super::records::Records;
+use super::repeats::Repeats;
+use crate::common::clock::now;
 
 /// The maximum number of rows in a unit. No table row has this many versions.
 const UNIT_ROWS_MAX: usize = 10_000;
 /// The maximum size of a unit. A table row is smaller, because all its versions fit in one
 /// response.
 const UNIT_BYTES_MAX: usize = 64 << 20;
+/// How long a row of a pipe waits for the next one, which may have the same key.
+const STALL: Duration = Duration::from_millis(200);
 
 /// One row of the file.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -34,6 +40,8 @@ pub(super) struct Line {
     pub(super) text: Vec<u8>,
     /// Its values, in the order of the layout.
     pub(super) values: Vec<Option<Bytes>>,
+    /// The indexes of the columns that the line lacks. They keep their values.
+    pub(super) unset: Vec<usize>,
     pub(super) context: Option<Bytes>,
     /// When the row and its values expire, if each row has its own expiries.
     pub(super) expiries: Option<Arc<Expiries>>,
@@ -79,6 +87,8 @@ pub(super) enum Content {
     Rows(Vec<Line>, usize),
     /// A malformed record.
     Refused { text: Vec<u8>, reason: String },
+    /// Rows with the same key, of which the table can keep only one.
+    Ambiguous { texts: Vec<Vec<u8>>, reason: String },
     /// A record that is skipped.
     Skipped,
 }
@@ -87,20 +97,22 @@ pub(super) enum Content {
 #[derive(Debug)]
 pub(super) struct Feed {
     records: Records,
-    /// The indexes of the primary key columns in the layout, or `None` if each row is a unit.
-    key: Option<Vec<usize>>,
+    /// `None` if each row is a unit.
+    repeats: Option<Repeats>,
     skip_rows: u64,
     rows_max: u64,
     begin: Begin,
     /// A unit to which more rows may belong.
     open: Option<Unit>,
+    /// When that unit of a pipe is written without them.
+    deadline: Option<Instant>,
 }
 
 impl Feed {
     /// Creates a feed that starts at the position in `begin`.
     pub(super) fn new(
         mut records: Records,
-        key: Option<Vec<usize>>,
+        repeats: Option<Repeats>,
         options: &Options,
         begin: Begin,
     ) -> Result<Self, CopyError> {
@@ -108,7 +120,7 @@ impl Feed {
             records.input.go_to(begin.spot)?;
         }
         let (skip_rows, rows_max) = (options.skip_rows, options.rows_max);
-        Ok(Self { records, key, skip_rows, rows_max, begin, open: None })
+        Ok(Self { records, repeats, skip_rows, rows_max, begin, open: None, deadline: None })
     }
 
     pub(super) fn records(&self) -> &Records {
@@ -117,16 +129,32 @@ impl Feed {
 
     /// Returns the next unit, or `None` after the last one. This method is cancel-safe.
     pub(super) async fn next(&mut self) -> Result<Option<Unit>, CopyError> {
+        let Some(repeats) = &self.repeats else { return self.one().await };
+        let may_stall = self.records.input.len().is_none() && !repeats.needs_whole_units();
         loop {
-            let Some(unit) = self.one().await? else { return Ok(self.open.take()) };
-            if self.key.is_none() {
-                return Ok(Some(unit));
-            }
+            let unit = if may_stall && self.open.is_some() {
+                let deadline = *self.deadline.get_or_insert_with(|| now() + STALL);
+                timeout_at(deadline.into(), self.one()).await.unwrap_or(Ok(None))?
+            } else {
+                self.one().await?
+            };
+            self.deadline = None;
+            let Some(unit) = unit else { return self.close(None) };
             let Some(unit) = self.joined(unit) else { continue };
-            if let Some(whole) = self.open.replace(unit) {
-                return Ok(Some(whole));
+            if let Some(closed) = self.close(Some(unit))? {
+                return Ok(Some(closed));
             }
         }
+    }
+
+    /// Returns the open unit, and opens the next one.
+    fn close(&mut self, next: Option<Unit>) -> Result<Option<Unit>, CopyError> {
+        let has_next_row = matches!(next, Some(Unit { content: Content::Rows(..), .. }));
+        let closed = mem::replace(&mut self.open, next);
+        let Some((unit, repeats)) = closed.zip(self.repeats.as_mut()) else { return Ok(None) };
+        let is_full =
+            matches!(&unit.content, Content::Rows(rows, bytes) if !has_room(rows, *bytes));
+        repeats.reduce(unit, has_next_row && !is_full).map(Some)
     }
 
     /// Reads the next record as a single-row unit.
@@ -146,11 +174,12 @@ impl Feed {
         let Record { text, fields, end } = record;
         let line_number = || end.lines + 1 - line_ends(&text);
         match self.records.layout.decode(&text, fields) {
-            Ok(Decoded { values, context, was_refused, may_have_counted }) => {
+            Ok(Decoded { values, unset, context, was_refused, may_have_counted }) => {
                 let time_us = self.begin.time_us.saturating_add_unsigned(row);
                 let line = Line {
                     text,
                     values,
+                    unset,
                     context,
                     expiries: None,
                     was_refused,
@@ -172,11 +201,9 @@ impl Feed {
         let Some(Unit { end, content: Content::Rows(rows, bytes), .. }) = &mut self.open else {
             return Some(unit);
         };
-        let is_same = |more: &Line| {
-            let mut key = self.key.iter().flatten();
-            key.all(|place| rows[0].values[*place] == more.values[*place])
-        };
-        let has_room = rows.len() < UNIT_ROWS_MAX && *bytes < UNIT_BYTES_MAX;
+        let is_same =
+            |more: &Line| self.repeats.as_ref().is_some_and(|it| it.are_versions(&rows[0], more));
+        let has_room = has_room(rows, *bytes);
         match unit.content {
             Content::Rows(more, more_bytes) if has_room && is_same(&more[0]) => {
                 rows.extend(more);
@@ -187,6 +214,11 @@ impl Feed {
             content => Some(Unit { content, ..unit }),
         }
     }
+}
+
+/// Whether a unit may get another row.
+fn has_room(rows: &[Line], bytes: usize) -> bool {
+    rows.len() < UNIT_ROWS_MAX && bytes < UNIT_BYTES_MAX
 }
 
 #[cfg(test)]
@@ -200,15 +232,16 @@ mod tests {
     use crate::copy::record::Layout;
 
     async fn units(text: &str, given: &[(&str, &str)], begin: Begin) -> Vec<Unit> {
-        units_by(Some(vec![0, 1]), text, given, begin).await
+        units_by(Some(true), text, given, begin).await.unwrap()
     }
 
+    /// Without `keeps_siblings`, each row is a unit.
     async fn units_by(
-        key: Option<Vec<usize>>,
+        keeps_siblings: Option<bool>,
         text: &str,
         given: &[(&str, &str)],
         begin: Begin,
-    ) -> Vec<Unit> {
+    ) -> Result<Vec<Unit>, CopyError> {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("t.csv");
         fs::write(&path, text).unwrap();
@@ -217,12 +250,13 @@ mod tests {
         let layout = Layout::new(&options, example::table().columns);
         let input = Input::of_file(&path).unwrap();
         let records = Records::new(input, layout, &options).await.unwrap();
-        let mut feed = Feed::new(records, key, &options, begin).unwrap();
+        let repeats = keeps_siblings.map(|it| Repeats::new(vec![0, 1], options.versions, it));
+        let mut feed = Feed::new(records, repeats, &options, begin).unwrap();
         let mut units = Vec::new();
-        while let Some(unit) = feed.next().await.unwrap() {
+        while let Some(unit) = feed.next().await? {
             units.push(unit);
         }
-        units
+        Ok(units)
     }
 
     /// Returns each unit's first row, its end, and its number of rows to write.
@@ -247,12 +281,46 @@ mod tests {
     #[tokio::test]
     async fn in_lww_tables_each_row_is_a_unit_with_a_later_timestamp() {
         let begin = Begin { time_us: 100, ..Begin::default() };
-        let all = units_by(None, TEXT, &[], begin).await;
+        let all = units_by(None, TEXT, &[], begin).await.unwrap();
         let times = all.iter().map(|unit| match &unit.content {
             Content::Rows(rows, _) => rows[0].time_us,
             _ => 0,
         });
         assert_eq!(times.collect::<Vec<_>>(), [100, 101, 102, 0, 104, 105]);
+    }
+
+    /// Returns what a table without siblings gets of a file, or why the import stops.
+    async fn kept(text: &str, given: &[(&str, &str)]) -> String {
+        let shown = |unit: Unit| match unit.content {
+            Content::Rows(rows, _) => rows.into_iter().flat_map(|row| row.text).collect(),
+            Content::Ambiguous { texts, .. } => format!("{} ambiguous\n", texts.len()).into(),
+            Content::Refused { .. } | Content::Skipped => Vec::new(),
+        };
+        match units_by(Some(false), text, given, Begin::default()).await {
+            Ok(units) => String::from_utf8(units.into_iter().flat_map(shown).collect()).unwrap(),
+            Err(error) => error.to_string(),
+        }
+    }
+
+    #[tokio::test]
+    async fn a_table_without_siblings_gets_one_of_differing_neighbours_only_by_choice() {
+        let text = "1,a,x\n1,a,y\n1,b,x\n1,b,x\n1,a,z\n";
+        assert_eq!(kept(text, &[]).await, "2 ambiguous\n1,b,x\n1,a,z\n");
+        assert_eq!(kept(text, &[("VERSIONS", "newest")]).await, "1,a,x\n1,b,x\n1,a,z\n");
+        assert_eq!(kept(text, &[("VERSIONS", "last")]).await, "1,a,y\n1,b,x\n1,a,z\n");
+        let parts = "{\"a\": 1, \"b\": \"x\"}\n{\"a\": 1, \"b\": \"x\", \"V w\": \"y\"}\n";
+        assert_eq!(kept(parts, &[("FORMAT", "jsonl")]).await, parts);
+    }
+
+    #[tokio::test]
+    async fn an_older_sibling_does_not_win_after_a_malformed_line_or_a_full_unit() {
+        for newer in ["1,a,x\nz\n".to_owned(), "1,a,x\n".repeat(UNIT_ROWS_MAX)] {
+            let text = format!("{newer}1,a,y\n");
+            let error = kept(&text, &[]).await;
+            assert!(error.starts_with(&format!("line {} has", text.lines().count())), "{error}");
+            assert_eq!(kept(&text, &[("VERSIONS", "newest")]).await, "1,a,x\n");
+            assert_eq!(kept(&text, &[("VERSIONS", "last")]).await, "1,a,x\n1,a,y\n");
+        }
     }
 
     #[tokio::test]

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+use std::slice;
 
 use driver::Session;
 use serde::{Deserialize, Serialize};
@@ -37,6 +38,12 @@ struct Checkpoint {
     failed: u64,
     /// The timestamp for the first row of the next file.
     next_us: i64,
+    /// Whether the table was empty before the first file.
+    #[serde(default)]
+    was_empty: bool,
+    /// The sum of the modification times of the finished files.
+    #[serde(default)]
+    modified: i64,
 }
 
 /// Imports the files that the command names, and returns the summary.
@@ -54,17 +61,18 @@ pub(super) async fn import_all(
     let mut one = copy.clone();
     if files.len() <= 1 {
         one.file = files.pop();
-        return import(&lookup, &one, table, wall_us()).await?.summary(table);
+        return import(&lookup, &one, table, wall_us(), false).await?.summary(table);
     }
     let identity = format!("FROM {} ({}) of {} files", table.shown(), table.id, files.len());
     let first = files.iter().find(|file| !state::is_read_only(file)).unwrap_or(&files[0]);
-    let mut state = CopyState::<Checkpoint>::beside(&with_suffix(first, ".list"), identity)
-        .of_data(table, &files);
+    let mut state =
+        CopyState::<Checkpoint>::beside(&with_suffix(first, ".list"), identity).of_data(table, &[]);
     let mut mark = match state.resume(copy.options.resume)? {
         None => Checkpoint { next_us: wall_us(), ..Checkpoint::default() },
         Some(mark)
             if files.get(mark.done.wrapping_sub(1)).is_some_and(|it| shown(it) == mark.last) =>
         {
+            state.check_unmodified(mark.modified, state::modified(&files[..mark.done]))?;
             note(&format!("continuing after {}", mark.last));
             mark
         }
@@ -74,9 +82,11 @@ pub(super) async fn import_all(
     for file in files.into_iter().skip(mark.done) {
         (mark.done, mark.last) = (mark.done + 1, shown(&file));
         note(&harmless_lines(&format!("importing {}", mark.last)));
+        mark.modified = mark.modified.wrapping_add(state::modified(slice::from_ref(&file)));
         one.file = Some(file);
         one.options.error_file = Some(with_suffix(&error_file, &format!(".{}", mark.done)));
-        let imported = import(&lookup, &one, table, mark.next_us).await?;
+        let imported = import(&lookup, &one, table, mark.next_us, mark.was_empty).await?;
+        mark.was_empty |= imported.was_empty;
         match imported.summary(table) {
             Ok(summary) => note(&summary),
             Err(error @ CopyError::SomeFailed { failed, .. }) => {

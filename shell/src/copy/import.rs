@@ -21,16 +21,16 @@ use super::input::Input;
 use super::late::DuplicateCheck;
 use super::ledger::{Ledger, Outcome};
 use super::lookup::Lookup;
-use super::options::{FileFormat, Options};
+use super::options::{FileFormat, Options, Versions};
 use super::record::Layout;
 use super::records::Records;
-use super::repeats::RepeatWarning;
+use super::repeats::Repeats;
 use super::target::Target;
 use super::writer::{PriorWrites, UnitOutcome};
 use crate::common::print::count_of_rows;
 use crate::common::progress::{Progress, Rate};
 use crate::common::retry::Retries;
-use crate::common::screen::{note, warn};
+use crate::common::screen::note;
 use crate::common::table::Table;
 
 /// How long to wait when the rate limit is reached or the input stalls.
@@ -48,6 +48,8 @@ pub(super) struct Imported {
     pub(super) outcome: Outcome,
     /// The timestamp after that of the last row.
     pub(super) next_us: i64,
+    /// Whether a siblings table was empty when the import began.
+    pub(super) was_empty: bool,
     /// The file that contains the failed rows.
     error_file: String,
     /// The options that are needed to import that file.
@@ -76,11 +78,13 @@ impl Units for Feed {
 }
 
 /// Imports one file. In a last-write-wins table, its first row gets the timestamp `start_us`.
+/// `was_empty` says that the table was empty before an earlier file of the same command.
 pub(super) async fn import(
     lookup: &Lookup<'_>,
     copy: &CopyCommand,
     table: &Table,
     start_us: i64,
+    was_empty: bool,
 ) -> Result<Imported, CopyError> {
     let mut copy = copy.clone();
     let mut input = match &copy.file {
@@ -100,31 +104,26 @@ pub(super) async fn import(
     let (layout, skip_rows) = header::layout(&copy, table, &mut input).await?;
     let mut options = copy.options.clone();
     options.skip_rows = skip_rows;
-    let target = Target::new(lookup, table, &layout, &options).await?;
+    let mut target = Target::new(lookup, table, &layout, &options).await?;
     let records = Records::new(input, layout, &options).await?;
     let retries = Retries::new(options.attempts_max);
     let is_empty = !table.keeps_siblings() || lookup.is_empty(table, retries).await?;
     let extent = (records.input.spot(), file_len);
     let ledger = Ledger::open(&copy, table, records.layout.clone(), extent, is_empty, start_us)?;
-    let key = table.keeps_siblings().then(|| target.key().to_vec());
-    let mut feed = Feed::new(records, key, &options, ledger.begin())?;
-    let progress = Progress::new(text_len);
-    let repeats = RepeatWarning::new(target.replaces_rows().then(|| target.key().to_vec()));
-    let imported = write_units(&target, &mut feed, ledger, &options, progress, repeats).await?;
-    let outcome = imported.outcome;
-    if outcome.conflicts > 0 && !options.siblings {
-        let why = if is_empty || options.replaces {
-            "the file repeats their keys, or another client wrote them"
-        } else {
-            "to replace the old versions, import the file WITH REPLACE = true"
-        };
-        warn(&format!("COPY left siblings in {}: {why}", count_of_rows(outcome.conflicts)));
+    if !(was_empty || ledger.was_empty() || options.replaces || options.siblings) {
+        target.refuse_changes();
     }
-    if outcome.without_statics > 0 && options.replaces {
-        warn(&format!(
-            "REPLACE kept any old static values for {} with only empty static fields: to clear \
-             them, DELETE those columns",
-            count_of_rows(outcome.without_statics)
+    let repeats = Repeats::new(target.key().to_vec(), options.versions, table.keeps_siblings());
+    let is_every_line_added = target.has_counters() && options.versions == Versions::All;
+    let repeats = (!is_every_line_added).then_some(repeats);
+    let mut feed = Feed::new(records, repeats, &options, ledger.begin())?;
+    let progress = Progress::new(text_len);
+    let imported = write_units(&target, &mut feed, ledger, &options, progress).await?;
+    let conflicts = imported.outcome.conflicts;
+    if conflicts > 0 && !options.siblings {
+        note(&format!(
+            "COPY left siblings in {}: the file repeats their keys, or another client wrote them",
+            count_of_rows(conflicts)
         ));
     }
     let records = feed.records();
@@ -139,15 +138,15 @@ pub(super) async fn write_units(
     mut ledger: Ledger,
     options: &Options,
     progress: Progress,
-    repeats: RepeatWarning,
 ) -> Result<Imported, CopyError> {
-    let (rows, late) = run(target, feed, &mut ledger, options, &progress, repeats).await?;
+    let (rows, late) = run(target, feed, &mut ledger, options, &progress).await?;
     let rate = Rate { rows, took: progress.took() };
     drop(progress);
     late.look(target, &mut ledger.outcome).await;
     Ok(Imported {
         rate,
         next_us: ledger.begin().time_us.saturating_add_unsigned(ledger.spot().rows),
+        was_empty: ledger.was_empty(),
         error_file: ledger.error_file(),
         error_options: options.again(None),
         first_failure: ledger.first_failure(),
@@ -188,7 +187,6 @@ async fn run(
     ledger: &mut Ledger,
     options: &Options,
     progress: &Progress,
-    mut repeats: RepeatWarning,
 ) -> Result<(u64, DuplicateCheck), CopyError> {
     let mut gather =
         Batcher::new(if target.takes_batches() { options.batch_rows.get() } else { 1 });
@@ -213,9 +211,6 @@ async fn run(
                     rows += unit.end.rows - unit.first;
                     fed = unit.end.rows;
                     ledger.follow(feed.layout());
-                    if let Content::Rows(lines, _) = &unit.content {
-                        repeats.check(unit.first, &lines[0]);
-                    }
                     take(target, ledger, &mut gather, unit)?
                 } else {
                     is_fed = true;
@@ -259,6 +254,12 @@ fn take(
         }
         Content::Refused { text, reason } => {
             ledger.refused(first, end, &text, &reason).map(|()| None)
+        }
+        Content::Ambiguous { texts, reason } => {
+            for (text, row) in texts.iter().zip(first..) {
+                ledger.failed(row, text, &reason)?;
+            }
+            ledger.done(first, end).map(|()| None)
         }
         Content::Skipped => ledger.done(first, end).map(|()| None),
     }

@@ -12,6 +12,7 @@
 //! them that have failed.
 
 use std::collections::BTreeSet;
+use std::mem;
 use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
@@ -44,9 +45,6 @@ pub(super) struct Outcome {
     /// Table rows that a write left with siblings.
     #[serde(default)]
     pub(super) conflicts: u64,
-    /// Rows whose static fields are all empty.
-    #[serde(default)]
-    pub(super) without_statics: u64,
     /// Rows that were rewritten while an earlier write might still arrive, and have not been
     /// [checked](super::late) since.
     pub(super) again: u64,
@@ -78,6 +76,7 @@ struct Checkpoint {
 
 /// The progress of one COPY FROM.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(super) struct Ledger {
     layout: Layout,
     frontier: Frontier,
@@ -98,6 +97,8 @@ pub(super) struct Ledger {
     unsure_until: u64,
     malformed_max: u64,
     failed_max: u64,
+    /// Whether a row of the current unit has failed.
+    has_new_failure: bool,
     is_finished: bool,
 }
 
@@ -146,6 +147,7 @@ impl Ledger {
             unsure_until,
             malformed_max: options.parse_errors_max,
             failed_max: options.insert_errors_max,
+            has_new_failure: false,
             is_finished: false,
         })
         .and_then(|mut ledger: Self| {
@@ -170,6 +172,11 @@ impl Ledger {
     /// Returns the position up to which all rows are done.
     pub(super) fn spot(&self) -> FilePosition {
         self.frontier.spot()
+    }
+
+    /// Whether a siblings table was empty when the first run of this import began.
+    pub(super) fn was_empty(&self) -> bool {
+        self.was_empty
     }
 
     /// Whether a unit that begins with this row may be sent.
@@ -217,14 +224,13 @@ impl Ledger {
         self.failures.put(&self.layout, text, reason)?;
         self.beyond_failed.insert(row);
         self.outcome.failed += 1;
-        if self.outcome.failed > self.failed_max {
-            return Err(self.too_many(self.outcome.failed, "were not written"));
-        }
+        self.has_new_failure = true;
         Ok(())
     }
 
     fn too_many(&self, failed: u64, what: &'static str) -> CopyError {
-        CopyError::TooManyErrors { failed, what, file: self.failures.shown() }
+        let first = self.failures.first().unwrap_or_default();
+        CopyError::TooManyErrors { failed, what, file: self.failures.shown(), first }
     }
 
     /// Adds the outcome of a unit to the counts.
@@ -233,13 +239,16 @@ impl Ledger {
         self.outcome.there += written.there as u64;
         self.outcome.beside += u64::from(written.is_beside);
         self.outcome.conflicts += u64::from(written.has_siblings);
-        self.outcome.without_statics += written.without_statics as u64;
         self.outcome.again += u64::from(written.is_again);
     }
 
-    /// Marks the rows from `first` up to `end` as done.
+    /// Marks the rows from `first` up to `end` as done. Too many failures stop the import only
+    /// here, or a resumed one would see a part of the unit.
     pub(super) fn done(&mut self, first: u64, end: FilePosition) -> Result<(), CopyError> {
         self.frontier.done(first, end);
+        if mem::take(&mut self.has_new_failure) && self.outcome.failed > self.failed_max {
+            return Err(self.too_many(self.outcome.failed, "were not written"));
+        }
         let (at, saved) = (self.frontier.spot().rows, self.saved.1.rows);
         let is_late = at > saved && self.saved.0.elapsed() >= SAVE_EVERY;
         if at - saved >= self.chunk_rows || is_late { self.save() } else { Ok(()) }

@@ -1,4 +1,4 @@
-//! The reads with which an import finds out what a siblings table already has.
+//! The reads with which an import finds out what a table already has.
 //!
 //! Below a quorum, only a read of all replicas sees every earlier write. If they are unavailable,
 //! such an import reads at its own level, so that it works wherever one at QUORUM does.
@@ -11,18 +11,18 @@ use types::Consistency;
 
 use super::CopyError;
 use crate::common::retry::Retries;
-use crate::common::screen::warn;
+use crate::common::screen::note;
 use crate::common::table::{Role, Table, list, seeing};
 
 /// Sends the reads of one COPY FROM.
 pub(super) struct Lookup<'a> {
     pub(super) session: &'a Session,
-    warning: Once,
+    notice: Once,
 }
 
 impl<'a> Lookup<'a> {
     pub(super) fn new(session: &'a Session) -> Self {
-        Self { session, warning: Once::new() }
+        Self { session, notice: Once::new() }
     }
 
     /// Whether the table is empty.
@@ -58,10 +58,9 @@ impl<'a> Lookup<'a> {
         }
         let level = if own == Consistency::Any { Consistency::One } else { own };
         let answer = self.session.execute(request.at(level)).await?;
-        self.warning.call_once(|| {
-            warn(&format!(
-                "not all replicas are available, so the shell looks for existing rows at \
-                 {level}: a version that it misses stays as a sibling"
+        self.notice.call_once(|| {
+            note(&format!(
+                "not all replicas are available, so the shell looks for existing rows at {level}"
             ));
         });
         Ok(answer)

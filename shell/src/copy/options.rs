@@ -21,11 +21,14 @@ pub(super) enum FileFormat {
     Jsonl,
 }
 
-/// Which versions of a row with siblings an export has.
+/// Which versions of a row are copied. In a file, they are adjacent lines with one key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Versions {
     All,
+    /// The first line, as an export lists them newest first.
     Newest,
+    /// The last line.
+    Last,
 }
 
 /// How an import treats expiries.
@@ -41,6 +44,7 @@ pub(super) enum ExpiryRule {
 
 /// The options after WITH.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "the options are independent")]
 pub(super) struct Options {
     pub(super) format: FileFormat,
     pub(super) dialect: Dialect,
@@ -54,6 +58,8 @@ pub(super) struct Options {
     pub(super) siblings: bool,
     /// Whether imported rows replace the versions that a siblings table has.
     pub(super) replaces: bool,
+    /// Whether counters are added to a table that has rows.
+    pub(super) adds: bool,
     pub(super) versions: Versions,
     /// Whether to resume an interrupted COPY. `None` if the option was not given.
     pub(super) resume: Option<bool>,
@@ -89,6 +95,8 @@ pub(super) struct Options {
     pub(super) ttl: Option<u32>,
     /// Only `INSERT … SELECT` sets this.
     pub(super) expiry_rule: ExpiryRule,
+    /// Whether the rows come from `INSERT … SELECT` instead of a file.
+    pub(super) is_of_query: bool,
     /// The names and values of the options that the command has.
     pub(super) given: Vec<(String, String)>,
 }
@@ -132,8 +140,10 @@ const COMMON: [&str; 18] = [
     "REPORTFREQUENCY",
 ];
 const OF_TO: [&str; 5] = ["VERSIONS", "PAGESIZE", "PAGETIMEOUT", "BEGINTOKEN", "ENDTOKEN"];
-const OF_FROM: [&str; 15] = [
+const OF_FROM: [&str; 17] = [
     "REPLACE",
+    "ADD",
+    "VERSIONS",
     "TRIM",
     "COLLECTIONS",
     "CHUNKSIZE",
@@ -151,8 +161,10 @@ const OF_FROM: [&str; 15] = [
 ];
 /// Options that affect how rows are interpreted, and so also apply to the error file. FORMAT and
 /// ENCODING are handled separately.
-const OF_ROWS: [&str; 15] = [
+const OF_ROWS: [&str; 17] = [
     "REPLACE",
+    "ADD",
+    "VERSIONS",
     "TRIM",
     "DIALECT",
     "COLLECTIONS",
@@ -274,6 +286,7 @@ impl Options {
             has_header: false,
             siblings: false,
             replaces: false,
+            adds: false,
             versions: Versions::All,
             resume: None,
             attempts_max: ATTEMPTS,
@@ -292,6 +305,7 @@ impl Options {
             batch_rows: BATCH_ROWS,
             ttl: None,
             expiry_rule: ExpiryRule::Written,
+            is_of_query: false,
             given: Vec::new(),
         }
     }
@@ -304,6 +318,7 @@ impl Options {
             "TRIM" => self.dialect.trims = given.boolean()?,
             "SIBLINGS" => self.siblings = given.boolean()?,
             "REPLACE" => self.replaces = given.boolean()?,
+            "ADD" => self.adds = given.boolean()?,
             "VERSIONS" => self.versions = given.versions()?,
             "RESUME" => self.resume = Some(given.boolean()?),
             "HEADER" => self.has_header = given.boolean()?,
@@ -376,8 +391,10 @@ impl Options {
             "TRIM needs FORMAT = 'csv'"
         } else if way == Direction::To && self.encoding.is_some() {
             "COPY TO writes UTF-8 only"
-        } else if self.siblings && self.versions == Versions::Newest {
-            "SIBLINGS = true exports all versions, so it excludes VERSIONS = 'newest'"
+        } else if way == Direction::To && self.versions == Versions::Last {
+            "COPY TO writes VERSIONS = 'all' or 'newest'"
+        } else if self.siblings && self.versions != Versions::All {
+            "SIBLINGS = true copies all versions, so it excludes VERSIONS = 'newest' and 'last'"
         } else if self.siblings && self.replaces {
             "SIBLINGS = true replaces only the exported versions, so it excludes REPLACE = true"
         } else if file.is_some_and(|it| has_extension(it, &["parquet"])) && !self.is_given("FORMAT")
@@ -441,7 +458,8 @@ impl RawOption<'_> {
         match &*self.value.to_ascii_lowercase() {
             "all" => Ok(Versions::All),
             "newest" => Ok(Versions::Newest),
-            _ => Err(self.wanted("'all' or 'newest'")),
+            "last" => Ok(Versions::Last),
+            _ => Err(self.wanted("'all', 'newest' or 'last'")),
         }
     }
 

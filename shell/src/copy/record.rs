@@ -98,10 +98,12 @@ pub(super) enum RecordError {
 }
 
 /// A decoded record.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct Decoded {
     /// A value for each column of the layout.
     pub(super) values: Vec<Option<Bytes>>,
+    /// The indexes of the columns that a JSON object lacks.
+    pub(super) unset: Vec<usize>,
     pub(super) context: Option<Bytes>,
     /// Whether it comes from an error file. If so, an earlier COPY may still have written it.
     pub(super) was_refused: bool,
@@ -169,7 +171,9 @@ impl Layout {
                 Slot::Column(taken.len() - 1)
             });
         }
-        if options.siblings && !layout.slots.contains(&Slot::Context) {
+        // The lines of an error file can be added as siblings without contexts.
+        let is_error_file = names.iter().any(|name| name == REASON);
+        if options.siblings && !layout.slots.contains(&Slot::Context) && !is_error_file {
             return Err(CopyError::NoContexts);
         }
         layout.columns = if taken.is_empty() { Vec::new() } else { table.named(&taken)? };
@@ -328,8 +332,7 @@ impl Layout {
     /// Decodes a record. `text` is its original text in the file.
     pub(super) fn decode(&self, text: &[u8], fields: Vec<Field>) -> Result<Decoded, RecordError> {
         let values = vec![None; self.columns.len()];
-        let mut decoded =
-            Decoded { values, context: None, was_refused: false, may_have_counted: false };
+        let mut decoded = Decoded { values, ..Decoded::default() };
         match self.format {
             FileFormat::Csv => self.decode_fields(fields, &mut decoded)?,
             FileFormat::Jsonl => self.decode_object(text, &mut decoded)?,

@@ -1,38 +1,87 @@
-//! Warns if a file that looks like an export of a siblings table is imported into another mode.
+//! Decides which of several adjacent lines with one key a table gets.
 //!
-//! Such an export lists the versions of a row newest first, and the later line wins. The table
-//! would silently get the oldest version.
+//! An export lists the siblings of a row newest first, whereas a log lists its changes oldest
+//! first. Nothing in a file says which of the two it is.
+//!
+//! Invariant: a table that keeps one version gets none of adjacent lines that differ, unless
+//! VERSIONS says which.
 
 use bytes::Bytes;
 
-use super::feed::Line;
-use crate::common::screen::note;
+use super::CopyError;
+use super::feed::{Content, Line, Unit};
+use super::input::line_ends;
+use super::options::Versions;
 
-/// Looks for two adjacent rows with one key and different values.
+/// The two ways to import such lines.
+pub(super) const CHOICES: &str = "VERSIONS = 'newest' keeps the first, which is the newest in an \
+                                  export of siblings, and VERSIONS = 'last' keeps the last";
+
+/// The rule for adjacent lines with one key.
 #[derive(Debug)]
-pub(super) struct RepeatWarning {
-    /// The indexes of the key columns in a row, or `None` if no warning is due any more.
-    key: Option<Vec<usize>>,
-    previous: Option<Vec<Option<Bytes>>>,
+pub(super) struct Repeats {
+    /// The indexes of the key columns in a row.
+    key: Vec<usize>,
+    versions: Versions,
+    /// Whether the table can store all of the lines.
+    keeps_all: bool,
+    /// The first line of the latest unit, if further lines of its key may follow. That is so after
+    /// a malformed line, or after a pause of a pipe.
+    unfinished: Option<Line>,
 }
 
-impl RepeatWarning {
-    pub(super) fn new(key: Option<Vec<usize>>) -> Self {
-        Self { key, previous: None }
+impl Repeats {
+    pub(super) fn new(key: Vec<usize>, versions: Versions, keeps_siblings: bool) -> Self {
+        let keeps_all = keeps_siblings && versions == Versions::All;
+        Self { key, versions, keeps_all, unfinished: None }
     }
 
-    /// Compares a row with the previous one. `number` counts from 0.
-    pub(super) fn check(&mut self, number: u64, line: &Line) {
-        let Some(key) = &self.key else { return };
-        let previous = self.previous.get_or_insert_with(|| line.values.clone());
-        if key.iter().all(|at| previous[*at] == line.values[*at]) && *previous != line.values {
-            note(&format!(
-                "warning: row {} has the key of the row before it, and replaces it: to keep the \
-                 newest versions of a siblings table, export it WITH VERSIONS = 'newest'",
-                number + 1
-            ));
-            self.key = None;
-        }
-        previous.clone_from(&line.values);
+    /// Whether a unit has to be complete before it is written.
+    pub(super) fn needs_whole_units(&self) -> bool {
+        self.keeps_all
     }
+
+    /// Whether two lines can be versions of one row. Those of an export have the same columns.
+    pub(super) fn are_versions(&self, one: &Line, other: &Line) -> bool {
+        let has_same_key = self.key.iter().all(|at| one.values[*at] == other.values[*at]);
+        has_same_key && (self.keeps_all || one.unset == other.unset)
+    }
+
+    /// Reduces a unit to the lines that are written. It `is_whole` if another key follows it.
+    pub(super) fn reduce(&mut self, mut unit: Unit, is_whole: bool) -> Result<Unit, CopyError> {
+        let Content::Rows(lines, _) = &mut unit.content else { return Ok(unit) };
+        if self.keeps_all {
+            return Ok(unit);
+        }
+        let earlier = self.unfinished.take().filter(|it| self.are_versions(it, &lines[0]));
+        let first = earlier.as_ref().unwrap_or(&lines[0]);
+        let is_repeated = earlier.is_some() || lines.len() > 1;
+        let differs = is_repeated && differ(&first.values, lines);
+        self.unfinished = (!is_whole).then(|| first.clone());
+        if !is_repeated {
+            return Ok(unit);
+        }
+        let line = unit.end.lines + 1 - line_ends(&lines[lines.len() - 1].text);
+        match self.versions {
+            Versions::Last => _ = lines.drain(..lines.len() - 1),
+            Versions::All if differs && earlier.is_some() => {
+                return Err(CopyError::Repeated { line });
+            }
+            Versions::All if differs => {
+                let count = lines.len();
+                let reason = format!("line {line}: {count} lines with one key differ: {CHOICES}");
+                let texts = lines.drain(..).map(|it| it.text).collect();
+                unit.content = Content::Ambiguous { texts, reason };
+            }
+            Versions::All | Versions::Newest if earlier.is_some() => {
+                unit.content = Content::Skipped;
+            }
+            Versions::All | Versions::Newest => lines.truncate(1),
+        }
+        Ok(unit)
+    }
+}
+
+fn differ(values: &[Option<Bytes>], lines: &[Line]) -> bool {
+    lines.iter().any(|line| line.values != values)
 }

@@ -38,6 +38,13 @@ pub(super) fn is_read_only(file: &Path) -> bool {
     has_read_only_directory(&with_suffix(file, SUFFIX))
 }
 
+/// Returns the sum of the modification times of files, in nanoseconds.
+pub(super) fn modified(inputs: &[PathBuf]) -> i64 {
+    let files = inputs.iter().filter_map(|path| path.metadata().ok());
+    let times = files.flat_map(|it| [it.mtime().wrapping_mul(1_000_000_000), it.mtime_nsec()]);
+    times.fold(0, i64::wrapping_add)
+}
+
 /// A state file with checkpoints of type `M`, and the COPY that it belongs to.
 #[derive(Debug)]
 pub(super) struct CopyState<M> {
@@ -80,9 +87,7 @@ impl<M: Serialize + DeserializeOwned> CopyState<M> {
 
     /// Ties the checkpoints to the present content of the table and of the input files.
     pub(super) fn of_data(self, table: &Table, inputs: &[PathBuf]) -> Self {
-        let files = inputs.iter().filter_map(|path| path.metadata().ok());
-        let times = files.flat_map(|it| [it.mtime().wrapping_mul(1_000_000_000), it.mtime_nsec()]);
-        let inputs = times.fold(0, i64::wrapping_add);
+        let inputs = modified(inputs);
         Self { data: DataVersions { truncations: table.truncations, inputs }, ..self }
     }
 
@@ -100,14 +105,14 @@ impl<M: Serialize + DeserializeOwned> CopyState<M> {
             let why = "the table was truncated since. Use RESUME = false to start over";
             return Err(self.other(why.to_owned()));
         }
-        // A file that was only copied to another machine has a new time too.
-        if then.inputs != self.data.inputs {
-            warn(
-                "the input was modified after the interrupted COPY began. If the rows that are \
-                 skipped have changed, run it again WITH RESUME = false",
-            );
-        }
+        self.check_unmodified(then.inputs, self.data.inputs)?;
         Ok(Some(state.mark))
+    }
+
+    /// Refuses to skip rows of files whose times of [modification](modified) have changed.
+    pub(super) fn check_unmodified(&self, then: i64, now: i64) -> Result<(), CopyError> {
+        let why = "the input was modified since. Use RESUME = false to start over";
+        if then == now { Ok(()) } else { Err(self.other(why.to_owned())) }
     }
 
     /// Locks the checkpoint of an import, and loads or discards it as the RESUME option says.

@@ -30,8 +30,8 @@ pub(super) struct Target<'a> {
     /// `None` if the file has no counter.
     counters: Option<CounterWriter<'a>>,
     mode: ConflictMode,
-    /// The option REPLACE.
-    replaces: bool,
+    /// Whether a unit of a siblings table must see the writes of earlier units with its key.
+    takes_turns: bool,
     /// The indexes of the key columns in a row.
     key: Vec<usize>,
     /// Orders the writes of each row.
@@ -54,7 +54,7 @@ impl<'a> Target<'a> {
         let has_statics =
             layout.columns.iter().any(|it| it.role == Role::Static && !table.is_counter(it));
         let statics = if has_statics { Some(writer(Scope::Statics).await?) } else { None };
-        let statics = statics.map(|writer| StaticWriter::new(writer, table, layout));
+        let statics = statics.map(|writer| StaticWriter::new(writer, table, layout, options));
         let scope = if has_rows { Scope::Rows } else { Scope::Statics };
         let counters = CounterWriter::new(lookup.session, table, layout, scope)?;
         let key = layout.key(table, scope)?;
@@ -63,7 +63,7 @@ impl<'a> Target<'a> {
             statics,
             counters,
             mode: table.mode,
-            replaces: options.replaces,
+            takes_turns: options.replaces,
             key,
             row_locks: KeyLocks::new(),
         })
@@ -74,9 +74,16 @@ impl<'a> Target<'a> {
         &self.key
     }
 
-    /// Whether a row replaces an earlier row of the file with the same key.
-    pub(super) fn replaces_rows(&self) -> bool {
-        self.mode != ConflictMode::Siblings && self.counters.is_none()
+    /// Whether the file has a counter.
+    pub(super) fn has_counters(&self) -> bool {
+        self.counters.is_some()
+    }
+
+    /// Makes a line fail if it would become a sibling of a version that its unit lacks.
+    pub(super) fn refuse_changes(&mut self) {
+        self.takes_turns = true;
+        let statics = self.statics.as_mut().map(StaticWriter::writer_mut);
+        self.rows.iter_mut().chain(statics).for_each(Writer::refuse_changes);
     }
 
     /// Whether several units may be written in one batch.
@@ -110,21 +117,15 @@ impl<'a> Target<'a> {
 
     /// Writes a unit of a table that takes no batches.
     pub(super) async fn write(&self, lines: &[Line], doubt: PriorWrites) -> UnitOutcome {
-        let mut outcome = if self.mode == ConflictMode::Siblings {
-            // With REPLACE, the later of two units with one key wins.
-            let _turn = if self.replaces {
-                Some(self.row_locks.lock(&lines[0], &self.key).await)
-            } else {
-                None
-            };
-            self.write_versions(lines, doubt).await
-        } else {
-            self.write_merged(&lines[0]).await
-        };
-        if self.statics.is_some() && self.static_versions(lines).is_empty() {
-            outcome.without_statics = lines.len();
+        if self.mode != ConflictMode::Siblings {
+            return self.write_merged(&lines[0]).await;
         }
-        outcome
+        let _turn = if self.takes_turns {
+            Some(self.row_locks.lock(&lines[0], &self.key).await)
+        } else {
+            None
+        };
+        self.write_versions(lines, doubt).await
     }
 
     /// Writes a row of a merge table. Its counters come last, so that a failed row can be imported

@@ -9,6 +9,9 @@
 //! first. That is the case if the table was not empty, an earlier COPY was interrupted, or a write
 //! got no response. A unit can therefore be written any number of times, unless [`Lookup`] warns.
 //!
+//! A file's line fails if the table had rows before the import, and has a version of this row that
+//! the unit lacks. No clock is involved, so the rule also holds for the import's own earlier units.
+//!
 //! With SIBLINGS = true, the first write carries the context from the file and replaces the
 //! versions that it covers. Newer versions remain as siblings. If the context is no longer valid or
 //! comes from another cluster, it is omitted, and all existing versions remain.
@@ -34,6 +37,10 @@ use super::record::Layout;
 use crate::common::retry::{Retries, is_transient};
 use crate::common::table::{Column, Role, Scope, Table, quoted};
 
+/// Why a line is not added to the versions that a siblings table has.
+const DIFFERS: &str = "the table has this row with other values: REPLACE = true replaces them, and \
+                       an import of the error file with SIBLINGS = true keeps both";
+
 /// Writes some columns of the file to the table.
 pub(super) struct Writer<'a> {
     lookup: &'a Lookup<'a>,
@@ -58,13 +65,22 @@ struct Siblings {
     insert_with_context: Prepared,
     /// If versions can be replaced, it continues with their context, their count and the expiries.
     select: Prepared,
-    /// The number of table columns in both. If versions can be replaced, the columns that the file
-    /// lacks come last.
+    /// The number of table columns in both. If they matter, those that the file lacks come last.
     width: usize,
-    /// Whether live versions are replaced if they have other values.
-    replaces: bool,
-    /// Whether they are replaced if they have other expiries.
+    changes: Changes,
+    /// Whether live versions are replaced if they have other expiries.
     renews: bool,
+    /// Whether a unit that is abandoned fails as a whole. The import of the error file would
+    /// otherwise take its written lines for other values.
+    fails_whole: bool,
+}
+
+/// What happens to a row that differs from the live versions.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Changes {
+    Add,
+    Replace,
+    Refuse,
 }
 
 /// Whether rows may already be in the table before they are written.
@@ -85,8 +101,6 @@ pub(super) struct UnitOutcome {
     pub(super) rows: usize,
     /// How many were already in the table.
     pub(super) there: usize,
-    /// How many have only empty static fields, which leave the static columns unchanged.
-    pub(super) without_statics: usize,
     /// Whether the rows became siblings of existing versions because their context was rejected.
     pub(super) is_beside: bool,
     /// Whether a write left the row with siblings.
@@ -151,8 +165,10 @@ impl<'a> Writer<'a> {
         let siblings = if table.keeps_siblings() {
             let replaces = options.replaces;
             let renews = options.expiry_rule != ExpiryRule::Written;
+            // A file's static values also conflict with those of other static columns.
+            let is_of_statics = scope == Scope::Statics && !options.is_of_query;
             let is_kept = |column: &&Column| {
-                (replaces || renews)
+                (replaces || renews || options.siblings || is_of_statics)
                     && is_written(column.role)
                     && written.iter().all(|it| it.name != column.name)
             };
@@ -173,8 +189,9 @@ impl<'a> Writer<'a> {
                 insert_with_context: prepare_insert(&all, Some("CONTEXT")).await?,
                 select: session.prepare(&table.select_row(&all, &more, scope)).await?.routed(),
                 width: all.len(),
-                replaces,
+                changes: if replaces { Changes::Replace } else { Changes::Add },
                 renews,
+                fails_whole: !options.is_of_query,
             })
         } else {
             None
@@ -206,6 +223,13 @@ impl<'a> Writer<'a> {
     /// Returns the indexes of the key columns in a row.
     pub(super) fn key(&self) -> &[usize] {
         &self.key
+    }
+
+    /// Makes a row fail if it would become a sibling of a version that its unit lacks.
+    pub(super) fn refuse_changes(&mut self) {
+        if let Some(siblings) = &mut self.siblings {
+            siblings.changes = Changes::Refuse;
+        }
     }
 
     /// Whether the writer has columns outside of the key.
@@ -277,7 +301,7 @@ impl<'a> Writer<'a> {
 
     /// Keeps the live versions of that read's result.
     fn living(&self, siblings: &Siblings, mut versions: Vec<Row>) -> Vec<Row> {
-        if siblings.replaces || siblings.renews {
+        if siblings.changes == Changes::Replace || siblings.renews {
             // An absent row is returned too, for its context.
             versions.retain(|it| !matches!(it.value(siblings.width + 1), Ok(Some(Value::Int(0)))));
         }
@@ -315,8 +339,16 @@ impl<'a> Writer<'a> {
     /// where the file has 1.50, which is the same key.
     fn is_equal(&self, version: &Row, row: &Line) -> bool {
         self.columns.iter().enumerate().all(|(at, (place, column))| {
-            column.role.is_key() || is_same(column, version.raw(at), row.values[*place].as_ref())
+            column.role.is_key()
+                || row.unset.contains(place)
+                || is_same(column, version.raw(at), row.values[*place].as_ref())
         })
+    }
+
+    /// Whether a row only clears the static columns.
+    fn is_blank(&self, row: &Line) -> bool {
+        let mut values = self.columns.iter().filter(|(_, column)| !column.role.is_key());
+        self.scope == Scope::Statics && values.all(|(place, _)| row.values[*place].is_none())
     }
 
     /// Whether some row of a unit has more live copies than the file has.
@@ -353,6 +385,7 @@ impl<'a> Writer<'a> {
     }
 
     /// Returns the INSERT of a row, and the UPDATEs of the values that expire at other times.
+    /// A write with a context takes the columns that the row lacks from `kept`.
     fn requests(
         &self,
         row: &Line,
@@ -379,13 +412,25 @@ impl<'a> Writer<'a> {
         let mut values = self.values(&values);
         values.extend(time.map(Some));
         let mut insert = &self.insert;
+        let is_unset =
+            |at: usize| self.columns.get(at).is_none_or(|(place, _)| row.unset.contains(place));
         if let Some((siblings, context)) = self.siblings.as_ref().zip(context) {
-            values.extend_from_slice(kept);
+            values.resize(siblings.width, None);
+            for (at, value) in kept.iter().enumerate().filter(|(at, _)| is_unset(*at)) {
+                values[at].clone_from(value);
+            }
             values.push(Some(context.clone()));
             insert = &siblings.insert_with_context;
         }
         values.extend(expiry.map(Expiry::encode));
-        requests.insert(0, insert.bind_raw(values).map_err(|error| unsent(&error))?);
+        // A new version of a siblings table has no values to keep.
+        let bound = if row.unset.is_empty() || self.siblings.is_some() {
+            insert.bind_raw(values)
+        } else {
+            let values = values.into_iter().enumerate();
+            insert.bind_sparse(values.filter(|(at, _)| *at >= self.columns.len() || !is_unset(*at)))
+        };
+        requests.insert(0, bound.map_err(|error| unsent(&error))?);
         if self.siblings.is_some() {
             return Ok(requests);
         }
@@ -429,7 +474,7 @@ struct Work<'a> {
     context: Option<Bytes>,
     /// Whether the live versions are still to be replaced. Later writes of other clients remain.
     must_replace: bool,
-    /// The newest values of the columns that the file lacks, for the write that replaces.
+    /// The newest values of the columns. The write that replaces keeps those that its row lacks.
     kept: Vec<Option<Bytes>>,
     /// Whether the row has live versions that are not in the file.
     has_others: bool,
@@ -444,7 +489,8 @@ impl<'a> Work<'a> {
         let missing = (0..rows.len()).collect();
         let context = rows[0].context.clone().filter(|_| doubt > PriorWrites::None);
         let written = UnitOutcome::default();
-        let must_replace = writer.siblings.as_ref().is_some_and(|it| it.replaces);
+        let must_replace =
+            writer.siblings.as_ref().is_some_and(|it| it.changes == Changes::Replace);
         Self {
             writer,
             rows,
@@ -485,7 +531,14 @@ impl<'a> Work<'a> {
         let is_lookup = error.level() == Some(Consistency::All)
             && self.writer.lookup.session.consistency() != Consistency::All;
         self.written.fatal = (is_fatal(error) && !is_lookup).then(|| error.clone());
-        self.written.failed.extend(self.missing.drain(..).map(|row| (row, why.clone())));
+        if self.writer.siblings.as_ref().is_some_and(|it| it.fails_whole) {
+            self.missing = (0..self.rows.len()).filter(|row| self.is_open(*row)).collect();
+        }
+        self.fail_missing(&why);
+    }
+
+    fn fail_missing(&mut self, why: &str) {
+        self.written.failed.extend(self.missing.drain(..).map(|row| (row, why.to_owned())));
     }
 
     /// Reads the live versions and recomputes which rows are missing.
@@ -509,17 +562,24 @@ impl<'a> Work<'a> {
         let may_renew = siblings.renews && self.written.rows == 0;
         let outdated: Vec<_> =
             open.iter().copied().filter(|place| may_renew && is_outdated(place)).collect();
-        let replaces = self.must_replace && siblings.replaces;
+        let replaces = self.must_replace && siblings.changes == Changes::Replace;
         self.missing = if replaces && self.has_others { open.clone() } else { missing };
+        if replaces || self.context.is_some() {
+            let newest = |at: usize| living.iter().find_map(|version| version.raw(at).cloned());
+            self.kept = (0..siblings.width).map(newest).collect();
+        }
         if !outdated.is_empty() {
             self.renew(siblings, &living, open, outdated);
         } else if replaces {
             self.context = others.first().and_then(|it| it.raw(siblings.width).cloned());
-            let newest = |at: usize| living.iter().find_map(|version| version.raw(at).cloned());
-            self.kept = (self.writer.columns.len()..siblings.width).map(newest).collect();
+        } else if self.has_others && siblings.changes == Changes::Refuse {
+            self.fail_missing(DIFFERS);
         }
         if living.is_empty() {
             self.context = None; // There is nothing to replace.
+        }
+        if self.context.is_none() {
+            self.missing.retain(|row| !self.writer.is_blank(&self.rows[*row]));
         }
         self.doubt = PriorWrites::None;
         Ok(())
@@ -544,7 +604,7 @@ impl<'a> Work<'a> {
             self.missing = open;
             self.must_replace = true;
             self.context = living[0].raw(siblings.width).cloned();
-            self.kept = vec![None; lacking.len()];
+            self.kept.clear();
         }
     }
 

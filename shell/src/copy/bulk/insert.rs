@@ -27,7 +27,6 @@ use crate::copy::ledger::Ledger;
 use crate::copy::lookup::Lookup;
 use crate::copy::options::{ExpiryRule, Options};
 use crate::copy::record::Layout;
-use crate::copy::repeats::RepeatWarning;
 use crate::copy::target::Target;
 
 pub(super) async fn insert(
@@ -100,9 +99,7 @@ pub(super) async fn insert(
     let extent = (FilePosition::default(), None);
     let ledger = Ledger::open(&copy, table, layout, extent, is_empty, start_us)?;
     let progress = Progress::new(total);
-    let repeats = RepeatWarning::new(None);
-    let imported =
-        write_units(&target, &mut feed, ledger, &copy.options, progress, repeats).await?;
+    let imported = write_units(&target, &mut feed, ledger, &copy.options, progress).await?;
     if imported.outcome.conflicts > 0 {
         warn(&format!(
             "INSERT left siblings in {}: the table had other values, or the source has siblings",
@@ -150,6 +147,7 @@ async fn evaluate(session: &Session, instant: &Term) -> Result<Expiry, BulkError
 fn options(lifetime: Lifetime) -> Result<Options, BulkError> {
     let options = Options::new(Direction::From, None, Vec::new());
     let mut options = options.or_else(|error| refuse(error.to_string()))?;
+    options.is_of_query = true;
     match lifetime {
         Lifetime::Kept | Lifetime::Until(_) => options.expiry_rule = ExpiryRule::OfRows,
         Lifetime::Ttl(seconds) => {

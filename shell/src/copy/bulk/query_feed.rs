@@ -132,6 +132,7 @@ impl QueryFeed<'_> {
         Ok(Line {
             text,
             values: values.collect(),
+            unset: Vec::new(),
             context: None,
             expiries: self.expiries(version).map(Arc::new),
             was_refused: false,

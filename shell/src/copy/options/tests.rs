@@ -23,6 +23,7 @@ fn every_option_that_is_known_can_be_set() {
                 "DIALECT" => "Spreadsheet",
                 "COLLECTIONS" => "python",
                 "VERSIONS" => "Newest",
+                "ADD" => "false",
                 "SIBLINGS" | "REPLACE" | "RESUME" | "HEADER" | "TRIM" | "PREPAREDSTATEMENTS" => {
                     "True"
                 }

@@ -28,8 +28,10 @@ impl Layout {
         to.was_refused = object.contains_key(REASON);
         let reason = object.get(REASON).and_then(Json::as_str);
         to.may_have_counted = reason.is_some_and(|it| it.starts_with(MAY_HAVE_COUNTED));
+        to.unset = (0..self.columns.len()).collect();
         for (name, json) in &object {
             let Some(slot) = self.slot_of_key(name, object.keys())? else { continue };
+            to.unset.retain(|place| *slot != Slot::Column(*place));
             let wrong = |source| RecordError::Json { column: name.clone(), source };
             let value = match slot {
                 Slot::Skipped(_) | Slot::Unnamed => None,

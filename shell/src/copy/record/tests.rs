@@ -25,7 +25,7 @@ fn row(a: &str, b: &str, w: Option<&str>) -> Decoded {
     let a = a.parse::<i32>().unwrap().to_be_bytes().to_vec();
     let text = |text: &str| Some(Bytes::from(text.to_owned()));
     let values = vec![Some(a.into()), text(b), w.and_then(text)];
-    Decoded { values, context: None, was_refused: false, may_have_counted: false }
+    Decoded { values, ..Decoded::default() }
 }
 
 #[test]
@@ -40,7 +40,8 @@ fn records_of_csv_are_rows() {
 #[test]
 fn records_of_json_are_rows() {
     let json = layout(&[("FORMAT", "jsonl")]);
-    assert_eq!(decoded(&json, "{\"b\": \"x\", \"a\": 1}"), Ok(row("1", "x", None)));
+    let partial = Decoded { unset: vec![2], ..row("1", "x", None) };
+    assert_eq!(decoded(&json, "{\"b\": \"x\", \"a\": 1}"), Ok(partial));
     let refused = "{\"a\": \"1\", \"b\": \"x\", \"V w\": null, \"error()\": \"no room\"}";
     assert_eq!(decoded(&json, refused), Ok(Decoded { was_refused: true, ..row("1", "x", None) }));
 }
