@@ -4,6 +4,7 @@ mod bulk;
 mod counters;
 mod cqlsh;
 mod documents;
+mod existing;
 mod files;
 mod interrupted;
 mod modes;

@@ -75,21 +75,21 @@ fn writes_and_imports_replace_the_old_rows() -> Result<()> {
         let seen = ask(&mut prompt, line)?;
         ensure!(seen.contains(wanted), "{line}: {seen}");
     }
-    let partial = format!("{copy} WITH SKIPCOLS = 'w'");
-    let said = shell(&partial)?.stderr;
-    ensure!(said.contains("(k, c, s, v, w)") && said.contains("WITH REPLACE = true"), "{said}");
+    let errors = home.path().join("t.err");
+    let partial = format!("{copy} WITH SKIPCOLS = 'w' AND ERRFILE = '{}'", errors.display());
+    let said = run_on(node, &[&options[..], &[&*partial]].concat())?.stderr;
+    ensure!(said.contains("(k, c, s, v, w)") && said.contains("REPLACE = true"), "{said}");
     shell(&format!("{partial} AND REPLACE = true"))?;
     assert_eq!(stored()?, "b,w b,w c, 1,2");
     fs::write(&file, "1,1,,e,x\n")?;
-    let said = shell(&format!("{copy} WITH REPLACE = true"))?.stderr;
-    ensure!(said.contains("kept any old static values for 1 row "), "{said}");
-    assert_eq!(stored()?, "e,x b,w c, 1,2");
+    shell(&format!("{copy} WITH REPLACE = true"))?;
+    assert_eq!(stored()?, "e,x b,w c, 1,");
 
     let script = home.path().join("script.cql");
     fs::write(&script, format!("{update} c = 3;"))?;
     let seen = ask(&mut prompt, &format!("SOURCE '{}'", script.display()))?;
     ensure!(!seen.contains("old row") && !seen.contains("sibling"), "{seen}");
-    assert_eq!(stored()?, "e,x b,w b, 1,2");
+    assert_eq!(stored()?, "e,x b,w b, 1,");
 
     shell("ALTER TABLE t ADD l list<int> STATIC")?;
     shell("UPDATE t SET v = 'd', l = l + [7] WHERE k = 1 AND c IN (1, 2)")?;

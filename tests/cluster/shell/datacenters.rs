@@ -37,7 +37,8 @@ fn copy_and_bulk_statements_use_no_coordinator_elsewhere() -> Result<()> {
     for level in [LocalQuorum, LocalOne] {
         let mut script = vec![format!("CONSISTENCY {level}")];
         for table in ["siblings", "merge", "lww", "counts"] {
-            script.push(format!("COPY app.{table} FROM '{}'", file.display()));
+            let adds = table == "counts";
+            script.push(format!("COPY app.{table} FROM '{}' WITH ADD = {adds}", file.display()));
             script.push(format!("COPY app.{table} TO STDOUT"));
         }
         script.push("UPDATE app.merge SET v = 2 WHERE v = 1 ALLOW FILTERING".to_owned());

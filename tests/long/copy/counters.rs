@@ -33,9 +33,8 @@ fn an_export_of_counters_is_imported_with_the_same_values() -> Result<()> {
     let export = "1,1,3,,x,11\n1,2,,7,,\n1,3,,,y,\n2,,,,,4\n";
     place.run("COPY app.t TO 't.csv'; COPY app.u FROM 't.csv'; COPY app.u TO 'u.csv'")?;
     assert_eq!((&*place.read("t.csv")?, &*place.read("u.csv")?), (export, export));
-    place.run(
-        "COPY app.t (k, total) TO 'totals.jsonl'; COPY app.u (k, total) FROM 'totals.jsonl'",
-    )?;
+    place.run("COPY app.t (k, total) TO 'totals.jsonl'")?;
+    place.run("COPY app.u (k, total) FROM 'totals.jsonl' WITH ADD = true")?;
     assert_eq!(place.rows("SELECT DISTINCT k, total FROM app.u")?, ["1 | 22", "2 | 8"]);
     let said = place.fail("COPY app.u FROM 't.csv' WITH TTL = 5")?;
     ensure!(said.contains("app.u has counters, so its rows cannot have a TTL"), "{said}");
@@ -67,7 +66,7 @@ fn rows_whose_writes_time_out_count_once() -> Result<()> {
 fn rows_that_may_have_counted_are_not_imported_again() -> Result<()> {
     let place = Place::single("copy-counters-again", &[HITS])?;
     place.write("in.csv", &ones(5_000)?)?;
-    let copy = "COPY app.t FROM 'in.csv' WITH INGESTRATE = 50";
+    let copy = "COPY app.t FROM 'in.csv' WITH INGESTRATE = 50 AND ADD = true";
     let mut child = place.begin(copy, &place.path("said"))?;
     wait::until("a row", LIMIT, || Ok(place.rows("SELECT k FROM app.t")?.pop()))?;
     child.kill()?;
@@ -81,9 +80,9 @@ fn rows_that_may_have_counted_are_not_imported_again() -> Result<()> {
 
     let errors = "k,n,error()\n-1,3,the row has not counted: x\n-2,4,the row may have counted; x\n";
     place.write("old.err", errors)?;
-    let said = place.fail("COPY app.t FROM 'old.err' WITH HEADER = true")?;
+    let said = place.fail("COPY app.t FROM 'old.err' WITH HEADER = true AND ADD = true")?;
     ensure!(said.contains("first failure: the row may have counted"), "{said}");
-    place.fail("COPY app.t FROM 'import_app_t.err' WITH HEADER = true")?;
+    place.fail("COPY app.t FROM 'import_app_t.err' WITH HEADER = true AND ADD = true")?;
     assert_eq!(place.rows("SELECT k, n FROM app.t WHERE k IN (-1, -2)")?, ["-1 | 3"]);
     place.finish()
 }

@@ -65,7 +65,7 @@ fn an_import_does_not_silently_skip_rows_that_were_changed_or_truncated() -> Res
     ensure!(!said.contains("warning"), "{said}");
     place.write("rows.csv", "3\n4\nw\nx\ny\nz\n")?;
     let said = place.fail(copy)?;
-    ensure!(said.contains("warning: the input was modified"), "{said}");
+    ensure!(said.contains("the input was modified since"), "{said}");
     place.cluster.define(&["TRUNCATE app.t"])?;
     let said = place.fail(copy)?;
     ensure!(said.contains("rows.csv.copystate") && said.contains("was truncated"), "{said}");

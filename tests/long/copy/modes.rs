@@ -53,11 +53,16 @@ fn data_moves_between_all_modes_with_the_newest_version_of_each_row() -> Result<
         assert_eq!(place.read("out.csv")?, NEWEST, "from {from} to {to}");
     }
 
-    // An export of all versions ends with the oldest, which would win unnoticed.
-    place.run("COPY app.siblings TO 'all.csv'")?;
-    for to in ["merge", "lww"] {
-        let said = place.run(&format!("COPY app.siblings_{to} FROM 'all.csv'"))?;
-        ensure!(said.matches("WITH VERSIONS = 'newest'").count() == 1, "{said}");
+    // An export of all versions ends with the oldest, which must not win, even in a resumed import.
+    place.run("COPY app.siblings TO 'all.csv' WITH HEADER = true")?;
+    for table in ["app.siblings_merge", "app.siblings_lww"] {
+        let copy = format!("COPY {table} FROM 'all.csv' WITH HEADER = true AND RESUME = true");
+        let said = place.fail(&format!("TRUNCATE {table}; {copy} AND MAXINSERTERRORS = 0"))?;
+        ensure!(said.contains("VERSIONS = 'newest'"), "{said}");
+        ensure!(place.fail(&copy)?.contains("6 rows failed"));
+        assert_eq!(place.rows(&format!("SELECT k, c, owner FROM {table}"))?, ["1 | 2 | ann"]);
+        place.run(&format!("{copy} AND VERSIONS = 'newest'; COPY {table} TO 'out.csv'"))?;
+        assert_eq!(place.read("out.csv")?, NEWEST, "{table}");
     }
     let said = place.fail("COPY app.merge TO 'out.csv' WITH SIBLINGS = true")?;
     ensure!(said.contains("app.merge is a merge table: it has no siblings"), "{said}");

@@ -69,7 +69,7 @@ fn rows_from_a_slow_pipe_are_written_at_once_and_lose_to_later_writes() -> Resul
         Ok(found.texts("v")? == ["first"])
     })?;
     client.run("UPDATE app.t SET v = 'later' WHERE k = 1 AND c = 1")?;
-    lines.write_all(b"1,1,a,1,second\n")?;
+    lines.write_all(b"1,2,a,1,other\n1,1,a,1,second\n")?;
     drop(lines);
     ensure!(copy.wait()?.success());
     ensure!(client.rows(select)?.texts("v")? == ["later"]);

@@ -78,7 +78,7 @@ fn an_import_from_a_read_only_directory_works_and_promises_no_resumption() -> Re
 }
 
 #[test]
-fn an_import_at_one_needs_one_replica_and_warns_once() -> Result<()> {
+fn an_import_at_one_needs_one_replica_and_says_so_once() -> Result<()> {
     let place = Place::single("copy-at-one", &[])?;
     let three = "{'class': 'SimpleStrategy', 'replication_factor': 3}";
     place.run(&format!("DROP KEYSPACE app; CREATE KEYSPACE app WITH replication = {three}"))?;
