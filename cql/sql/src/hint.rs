@@ -16,11 +16,16 @@ use types::words::is_reserved;
 
 use crate::SyntaxError;
 use crate::lex::{lex, position};
+use crate::scan::{PieceKind, pieces};
 
 /// How many tokens an outline has on each side of the error.
 const AROUND_MAX: usize = 200;
 /// No pattern has a longer word.
 const WORD_BYTES_MAX: usize = 20;
+
+/// The quotes that word processors put in place of `'` and `"`.
+const CURLY_QUOTES: [char; 6] = ['‘', '’', '‚', '“', '”', '„'];
+const CURLY_QUOTE_HINT: &str = "replace the curly quotes with straight ones: 'text', \"Name\"";
 
 /// Patterns, separated by ` | `, and their hint. The first match is used.
 const HINTS: &[(&str, &str)] = &[
@@ -208,10 +213,16 @@ pub fn hint(outline: &str) -> Option<&'static str> {
     HINTS.iter().find(|(patterns, _)| patterns.split(" | ").any(is_match)).map(|(_, hint)| *hint)
 }
 
+/// Returns a hint if `text` has a curly quote outside its comments and closed quotations.
+pub fn curly_quote_hint(text: &str) -> Option<&'static str> {
+    let mut bare = pieces(text).filter(|piece| piece.kind == PieceKind::Code || !piece.is_closed);
+    bare.any(|piece| piece.text.contains(CURLY_QUOTES)).then_some(CURLY_QUOTE_HINT)
+}
+
 impl SyntaxError {
     /// Adds the hint for this error in the statement `text`, if there is one.
     pub(crate) fn with_hint(self, text: &str) -> Self {
-        let hint = lex(text).ok().and_then(|tokens| hint(&self.outline(&tokens)));
+        let hint = curly_quote_hint(text).or_else(|| hint(&self.outline(&lex(text).ok()?)));
         Self { hint, ..self }
     }
 
@@ -242,12 +253,21 @@ fn outlined(token: &TokenWithSpan) -> Option<String> {
 #[cfg(test)]
 mod tests {
     #[test]
+    fn curly_quotes_get_a_hint() {
+        for value in ["‘tea’", "“tea”", "'tea’", "‘it's’", "„green tea“"] {
+            let error = crate::parse(&format!("UPDATE t SET a = {value} WHERE k = 1")).unwrap_err();
+            assert_eq!(error.hint, Some(super::CURLY_QUOTE_HINT), "{value}");
+        }
+    }
+
+    #[test]
     fn typing_errors_and_words_in_quotes_get_no_hint() {
         for text in [
             "SELEC * FROM t",
             "SELECT * FORM t",
             "SELECT * FROM t WHERE a == 'x JOIN y' AND \"JOIN\" = 1",
             "DELETE FROM t WHERE",
+            "SELECT * FROM t WHERE a == 'it’s' -- “a”",
             "INSERT INTO t (a) VALUES (1) SELECT a FROM t",
             "DELETE FROM t WERE k = 1",
             "CREATE ROLE r WITH PASSWORD = unique",

@@ -163,15 +163,6 @@ fn push_between(piece: Piece<'_>, tokens: &mut Vec<TokenWithSpan>) -> Result<(),
         let (token, count) = match token {
             Token::ShiftRight => (Token::Gt, 2),
             Token::DoubleColon => (Token::Colon, 2),
-            // The tokenizer accepts non-ASCII whitespace, but CQL does not.
-            Token::Whitespace(space) => {
-                let found = format!("{:?}", space.to_string());
-                return Err(SyntaxError::new(
-                    position(start),
-                    "a word, a number or a symbol",
-                    found,
-                ));
-            }
             token => (token, 1),
         };
         tokens.extend(std::iter::repeat_n(TokenWithSpan::at(token, start, end), count));
@@ -281,6 +272,13 @@ mod tests {
     }
 
     #[test]
+    fn a_no_break_space_is_a_space_outside_quotes() {
+        assert_eq!(lex("\u{a0}a\u{a0}=\u{202f}0x01\u{a0} b"), lex(" a = 0x01  b"));
+        assert_eq!(tokens("'a\u{a0}b'")[0].to_string(), "'a\u{a0}b'");
+        assert_eq!(tokens("\"a\u{a0}b\"")[0].to_string(), "\"a\u{a0}b\"");
+    }
+
+    #[test]
     fn invalid_tokens_are_refused() {
         for (text, error) in [
             ("a 'b", "line 1:3: expected the end of a text in single quotes, found end of text"),
@@ -296,7 +294,6 @@ mod tests {
                 "line 1:1: expected an even number of hexadecimal digits after 0x, found `0xfg`",
             ),
             ("\"\"", "line 1:1: expected a name between the quotes, found `\"\"`"),
-            ("a\u{A0}b", "line 1:2: expected a word, a number or a symbol, found \" \""),
         ] {
             assert_eq!(refusal(text), error);
         }

@@ -52,7 +52,7 @@ pub use constant::ConstantError;
 pub use describe::{Describe, DescribeKind, DescribeSubject};
 pub use error::SyntaxError;
 pub use function::{FUNCTIONS, Form, Function, FunctionId, Parameter, ReturnType};
-pub use hint::hint;
+pub use hint::{curly_quote_hint, hint};
 pub use index::{CollectionPart, CreateIndex, DropIndex, IndexedColumn};
 pub use mask::{mask_hashes, mask_passwords};
 pub use parser::{Bulk, DEPTH_MAX, parse, parse_bulk, parse_table_name, parse_values};

@@ -12,7 +12,7 @@ use crate::Position;
 /// The kind of a [`Piece`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum PieceKind {
-    /// White space.
+    /// White space as Unicode defines it. Text from a web page often has no-break spaces.
     Space,
     /// `-- …` and `// …` up to the next LF or CR, or `/* … */`.
     Comment,
@@ -79,8 +79,8 @@ impl<'a> Iterator for Pieces<'a> {
                 let len = self.rest.find(['\n', '\r']).unwrap_or(self.rest.len());
                 (PieceKind::Comment, Some(len))
             }
-            _ if is_space(first) => {
-                (PieceKind::Space, Some(bytes.iter().take_while(|byte| is_space(**byte)).count()))
+            _ if self.rest.starts_with(char::is_whitespace) => {
+                (PieceKind::Space, Some(self.rest.len() - self.rest.trim_start().len()))
             }
             _ if !self.is_in_word && is_uuid(bytes) => (PieceKind::Uuid, Some(UUID_BYTES)),
             _ if !self.is_in_word && is_duration(bytes) => {
@@ -108,7 +108,8 @@ impl Pieces<'_> {
         for (at, byte) in bytes.iter().copied().enumerate() {
             if at > 0 && self.rest.is_char_boundary(at) {
                 let rest = &bytes[at..];
-                let begins_other = matches!(byte, b'\'' | b'"' | b';' | b'$') || is_space(byte);
+                let begins_other = matches!(byte, b'\'' | b'"' | b';' | b'$')
+                    || self.rest[at..].starts_with(char::is_whitespace);
                 let begins_comment =
                     [&b"--"[..], b"//", b"/*"].iter().any(|it| rest.starts_with(it));
                 let begins_value =
@@ -171,10 +172,6 @@ fn is_blob(bytes: &[u8]) -> bool {
 
 fn is_word(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || byte == b'_'
-}
-
-fn is_space(byte: u8) -> bool {
-    matches!(byte, b' ' | b'\t' | b'\n' | b'\r' | 0x0C)
 }
 
 #[cfg(test)]

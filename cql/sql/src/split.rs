@@ -254,6 +254,8 @@ mod tests {
         assert_eq!(texts(&format!("{counter};")), [counter]);
         let logged = "BEGIN LOGGED BATCH USING TIMESTAMP 1 DELETE x; ; APPLY BATCH";
         assert_eq!(texts(&format!("{logged};TRUNCATE x;")), [logged, "TRUNCATE x"]);
+        let pasted = batch.replace(' ', "\u{a0}");
+        assert_eq!(texts(&format!("\u{a0}{pasted}\u{a0};\u{a0}")), [&pasted]);
         assert_eq!(open("BEGIN COUNTER BATCH UPDATE x;"), Some(Open::Batch));
         assert_eq!(texts("BEGIN TRANSACTION; USE a;"), ["BEGIN TRANSACTION", "USE a"]);
     }
