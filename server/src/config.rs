@@ -34,6 +34,7 @@ use crate::faults::Faults;
 #[serde(default, deny_unknown_fields)]
 pub struct Config {
     /// The durability of an acknowledged write.
+    #[serde(deserialize_with = "units::word")]
     pub durability: Durability,
     /// The cluster this node belongs to.
     pub cluster: ClusterConfig,
@@ -177,6 +178,7 @@ pub struct NodeConfig {
     /// A directory whose `.cql` files initialize a new single node. Empty means none.
     pub init_dir: PathBuf,
     /// What a new node does if it has the name or address of a member that is down.
+    #[serde(deserialize_with = "units::word")]
     pub on_empty_disk: OnEmptyDisk,
     /// How long the node may take to decommission itself on SIGTERM. With 0 it stays a member.
     #[serde(with = "units::duration")]
@@ -273,6 +275,7 @@ pub struct CqlConfig {
     /// The maximum number of connections that have not logged in yet, on a node with a secret.
     pub pending_max: u32,
     /// Whether clients on other machines must use TLS to log in.
+    #[serde(deserialize_with = "units::word")]
     pub tls: ClientTlsMode,
     /// A PEM file with the certificate chain for clients. Empty means a derived certificate.
     pub tls_cert: PathBuf,
@@ -317,6 +320,7 @@ pub struct InternodeConfig {
     /// The maximum number of queued messages per peer. Further messages are refused.
     pub queue_max: u32,
     /// The peers to which large messages are sent with LZ4.
+    #[serde(deserialize_with = "units::word")]
     pub compression: InternodeCompression,
 }
 
@@ -433,6 +437,7 @@ impl DefaultConflict {
 #[serde(default, deny_unknown_fields)]
 pub struct TableConfig {
     /// The conflict mode if neither table nor keyspace sets one.
+    #[serde(deserialize_with = "units::word")]
     pub default_conflict: DefaultConflict,
 }
 

@@ -96,7 +96,11 @@ fn units_are_read_and_shown() {
     assert_eq!(config.timeouts.write, Duration::from_millis(150));
     assert_eq!(config.cql.frame_bytes_max, ByteSize::mib(1));
     assert_eq!("4096B".parse::<ByteSize>().unwrap().to_string(), "4KiB");
-    for wrong in ["", "5", "MiB", "1.5MiB", "99999999999GiB", "1 mb"] {
+    for (text, shown) in [("512Mi", "512MiB"), ("2 gib", "2GiB"), ("1024Gi", "1TiB")] {
+        assert_eq!(text.parse::<ByteSize>().unwrap().to_string(), shown);
+    }
+    assert_eq!("1TiB".parse::<ByteSize>().unwrap().bytes(), 1 << 40);
+    for wrong in ["", "5", "5i", "5M", "MiB", "1.5MiB", "99999999999GiB", "1 mb"] {
         assert!(wrong.parse::<ByteSize>().is_err(), "{wrong}");
     }
 }
@@ -108,7 +112,17 @@ fn a_store_size_is_a_size_or_auto() {
     assert_eq!(cache("0").unwrap().store.cache_bytes, Some(ByteSize::mib(0)));
     assert_eq!(cache("auto").unwrap().store.cache_bytes, None);
     let error = cache("large").unwrap_err().to_string();
-    assert!(error.ends_with("MiB or GiB, or \"auto\""), "{error}");
+    assert!(error.ends_with("GiB or TiB, or \"auto\""), "{error}");
+}
+
+#[test]
+fn words_are_read_in_any_case() {
+    let text = "[tables]\ndefault_conflict = \"MERGE\"".to_owned();
+    let set = flags(&[("internode.compression", "Rack"), ("store.cache_bytes", "AUTO")]);
+    let config = Config::load(&Layers { file: Some(("f.toml".to_owned(), text)), ..set }).unwrap();
+    assert_eq!(config.tables.default_conflict, DefaultConflict::Merge);
+    assert_eq!(config.internode.compression, InternodeCompression::Rack);
+    assert_eq!(config.store.cache_bytes, None);
 }
 
 #[test]

@@ -1,8 +1,9 @@
-//! Parsing and formatting of durations (`10s`), sizes (`16MiB`) and optional addresses.
+//! Parsing and formatting of durations (`10s`), sizes (`16MiB`), words and optional addresses.
 
 use std::fmt;
 use std::str::FromStr;
 
+use serde::de::value::StringDeserializer;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// A number of bytes, written with its unit.
@@ -10,7 +11,8 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 pub struct ByteSize(u64);
 
 /// The units, largest first.
-const UNITS: [(&str, u64); 4] = [("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10), ("B", 1)];
+const UNITS: [(&str, u64); 5] =
+    [("TiB", 1 << 40), ("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10), ("B", 1)];
 
 impl ByteSize {
     /// Returns `count` MiB.
@@ -49,16 +51,20 @@ impl FromStr for ByteSize {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let wrong = || format!("{text:?} is not a size: write a number and B, KiB, MiB or GiB");
+        let wrong =
+            || format!("{text:?} is not a size: write a number and B, KiB, MiB, GiB or TiB");
         // Zero needs no unit.
         if text == "0" {
             return Ok(Self(0));
         }
         let digits = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
-        let (_, unit) =
-            UNITS.iter().find(|(name, _)| *name == &text[digits.len()..]).ok_or_else(wrong)?;
+        let written = text[digits.len()..].to_ascii_lowercase();
+        // Kubernetes writes `Mi` for `MiB`. `M` and `MB` are refused, since their meanings vary.
+        let written = if written.ends_with('i') { written + "b" } else { written };
+        let is_written = |(name, _): &(&str, u64)| name.eq_ignore_ascii_case(&written);
+        let (_, unit) = UNITS.into_iter().find(is_written).ok_or_else(wrong)?;
         let count: u64 = digits.trim().parse().map_err(|_| wrong())?;
-        count.checked_mul(*unit).map(Self).ok_or_else(wrong)
+        count.checked_mul(unit).map(Self).ok_or_else(wrong)
     }
 }
 
@@ -72,6 +78,14 @@ impl<'de> Deserialize<'de> for ByteSize {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         String::deserialize(deserializer)?.parse().map_err(serde::de::Error::custom)
     }
+}
+
+/// Deserializes an enum with lowercase names from a word in any case.
+pub(super) fn word<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
+    deserializer: D,
+) -> Result<T, D::Error> {
+    let word = String::deserialize(deserializer)?.to_ascii_lowercase();
+    T::deserialize(StringDeserializer::<D::Error>::new(word))
 }
 
 /// Serde adapter for human-readable durations.
@@ -120,7 +134,7 @@ pub(super) mod size_or_auto {
         deserializer: D,
     ) -> Result<Option<ByteSize>, D::Error> {
         let text = String::deserialize(deserializer)?;
-        if text == AUTO {
+        if text.eq_ignore_ascii_case(AUTO) {
             return Ok(None);
         }
         let wrong = |why| serde::de::Error::custom(format!("{why}, or {AUTO:?}"));
