@@ -58,11 +58,12 @@ pub struct ChangesArgs {
     #[arg(long, value_name = "FILE", requires = "position_file")]
     output: Option<PathBuf>,
     /// Run this shell command with each batch of lines as its input, and store the position only
-    /// after it has succeeded.
+    /// after it has read them and succeeded.
     #[arg(long, value_name = "COMMAND", requires = "position_file", conflicts_with = "output")]
     #[arg(value_parser = parse_command)]
     exec: Option<String>,
-    /// Continue although the position file belongs to another output, command or format.
+    /// Continue although the position file belongs to another output, command or format, or is
+    /// missing while the output has lines.
     #[arg(long, requires = "position_file")]
     new_output: bool,
     /// Begin with the existing rows, unless the position file records that they were written.
@@ -106,6 +107,12 @@ enum ChangesError {
          file of its own, or add --new-output if this one replaces the other"
     )]
     OtherOutput { stored: Destination, given: Destination },
+    #[error(
+        "{output} has lines, but the position file is missing, so changes since those lines would \
+         be lost: restore that file, or begin an empty output with --snapshot, or add --new-output \
+         to accept the gap"
+    )]
+    Gap { output: String },
     #[error("--output and --position-file name the same file")]
     SameFile,
     #[error("cannot write the lines: {0}")]
@@ -143,7 +150,9 @@ pub fn changes(args: &ChangesArgs) -> Exit {
     note(&harmless_lines(&message));
     let exit = error.exit();
     if args.position_file.is_some() && [DAMAGED, REFUSED].contains(&exit.code()) {
-        note("to start again, run the command with a new position file and --snapshot");
+        note(
+            "to start again, run the command with a new position file, an empty output and --snapshot",
+        );
     }
     exit
 }
@@ -151,6 +160,9 @@ pub fn changes(args: &ChangesArgs) -> Exit {
 async fn run(args: &ChangesArgs) -> Result<(), ChangesError> {
     let (file, stored) = args.position_file.as_deref().map(PositionFile::open).transpose()?.unzip();
     let (position, progress) = stored.flatten().unzip();
+    if file.is_some() && position.is_none() {
+        args.refuse_gap()?;
+    }
     let hosts: Vec<_> = args.host.iter().map(|host| host.at(CQL_PORT)).collect();
     let (session, access) = args.access.resolve()?.connect(Session::builder(), &hosts).await?;
     access.warn_if_anonymous(&session);
@@ -191,7 +203,6 @@ impl ChangesArgs {
         let Some(path) = &self.position_file else { return Ok(Progress::default()) };
         let given = self.destination(path)?;
         let Some(mut progress) = stored else {
-            self.warn_of_gap();
             return Ok(Progress { output: Some(given), ..Progress::default() });
         };
         let stored = progress.output.replace(given.clone());
@@ -212,18 +223,14 @@ impl ChangesArgs {
         Ok(progress)
     }
 
-    /// Reports the gap between the output's lines and a run that begins without a position.
-    fn warn_of_gap(&self) {
+    /// Fails if a run without a stored position would leave a gap after the output's lines.
+    fn refuse_gap(&self) -> Result<(), ChangesError> {
         let path = self.output.as_deref().unwrap_or(Path::new("/dev/stdout"));
-        if self.exec.is_some() || !path.metadata().is_ok_and(|it| it.is_file() && it.len() > 0) {
-            return;
+        let has_lines = path.metadata().is_ok_and(|it| it.is_file() && it.len() > 0);
+        if has_lines && self.exec.is_none() && !self.new_output {
+            return Err(ChangesError::Gap { output: self.output_name() });
         }
-        let name = self.output_name();
-        let skipped = if self.snapshot { "deletes" } else { "changes" };
-        warn(&format!(
-            "{name} has lines, but the position file is missing, so the {skipped} since those \
-             lines are skipped"
-        ));
+        Ok(())
     }
 
     fn destination(&self, position_file: &Path) -> Result<Destination, ChangesError> {
@@ -363,7 +370,7 @@ impl ChangesError {
         match self {
             Self::Connect(error) => error.exit(),
             Self::Table(TableError::Name { .. }) | Self::SameFile => Exit::Usage,
-            Self::OtherOutput { .. } => Exit::Status(OTHER_OUTPUT),
+            Self::OtherOutput { .. } | Self::Gap { .. } => Exit::Status(OTHER_OUTPUT),
             Self::Table(TableError::Position { .. }) => Exit::Status(REFUSED),
             Self::Table(TableError::Read { source: ExecuteError::NotConnected { .. }, .. }) => {
                 Exit::Unreachable

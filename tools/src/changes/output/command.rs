@@ -104,7 +104,7 @@ impl Output for CommandOutput {
         let watch = InputWatch::new(&self.input);
         // After a failure the file stays, because children of the command may still run.
         self.run(&input)?;
-        watch.check(input.stream_position()?, self.batch.len() as u64);
+        watch.check(input.stream_position()?, self.batch.len() as u64)?;
         self.batch.clear();
         fs::remove_file(&self.input)
     }
