@@ -55,8 +55,8 @@ use types::Consistency;
 use self::connect::Connection;
 use self::edits::Stale;
 use self::error::ImportError;
-use self::layout::{Layout, Purpose};
-use self::marker::TtlGuess;
+use self::layout::{Choices, Layout, Purpose, SiblingChoice};
+use self::marker::TtlChoice;
 use self::mirror::Mirror;
 use self::reader::{Endpoint, Reader};
 use self::schema::{Plan, SchemaArgs, Selection, TableCopy, TableName, keyspace_name};
@@ -110,13 +110,17 @@ pub struct ImportArgs {
     /// Do not wait in a terminal before changing a table that already has rows.
     #[arg(long)]
     yes: bool,
-    /// Where the source reports no TTL, take the longest of the row's other columns, or else the
-    /// table's default. This can make existing rows expire.
+    /// Where the source does not report how long a row lives, let it expire with its values, or
+    /// else after the table's default TTL. This can make existing rows expire.
     #[arg(long)]
     guess_ttl: bool,
     /// Keep a row's key after its values have expired.
     #[arg(long, conflicts_with = "guess_ttl")]
     keep_rows: bool,
+    /// Which of a row's differing siblings a merge or LWW table gets. Without it, such a row is
+    /// refused.
+    #[arg(long, value_name = "WHICH")]
+    siblings: Option<SiblingChoice>,
     /// Read at most this many rows per second from the source.
     #[arg(long, value_name = "ROWS")]
     rate: Option<NonZeroU64>,
@@ -142,12 +146,13 @@ pub struct ImportArgs {
 }
 
 impl ImportArgs {
-    fn ttl_guess(&self) -> TtlGuess {
-        match self {
-            Self { guess_ttl: true, .. } => TtlGuess::Expire,
-            Self { keep_rows: true, .. } => TtlGuess::Keep,
-            _ => TtlGuess::NewRows,
-        }
+    fn choices(&self) -> Choices {
+        let ttl = match self {
+            Self { guess_ttl: true, .. } => Some(TtlChoice::Expire),
+            Self { keep_rows: true, .. } => Some(TtlChoice::Keep),
+            _ => None,
+        };
+        Choices { ttl, siblings: self.siblings }
     }
 }
 
@@ -191,7 +196,7 @@ async fn run(args: &ImportArgs) -> Result<(), ImportError> {
     };
     import.source.require_murmur3().await?;
     if args.dry_run {
-        data(&harmless_lines(&plan.report(args.mirror, args.ttl_guess())))?;
+        data(&harmless_lines(&plan.report(args.mirror, args.choices())))?;
     } else if args.verify {
         import.verify(&plan).await?;
     } else {
@@ -201,7 +206,8 @@ async fn run(args: &ImportArgs) -> Result<(), ImportError> {
         let datacenters = [&source.datacenter, &target.datacenter];
         let ttls: serde_json::Value =
             if args.keep_rows { "keep".into() } else { args.guess_ttl.into() };
-        let options = serde_json::json!([keyspaces, levels, datacenters, ttls]);
+        let options =
+            serde_json::json!([keyspaces, levels, datacenters, ttls, args.siblings.is_some()]);
         let origin = Origin { source: source.nodes(), target: target.nodes(), began_us: wall_us() };
         let state = ImportState::open(&args.state_file, origin, options.to_string())?;
         import.write(&plan, state).await?;
@@ -336,7 +342,7 @@ impl Import<'_> {
             ImportArgs { verify: true, .. } => Purpose::Verify,
             _ => Purpose::Copy,
         };
-        Ok(Layout::all(table, &target, purpose, self.args.ttl_guess()))
+        Ok(Layout::all(table, &target, purpose, self.args.choices()))
     }
 
     async fn readers<'a>(

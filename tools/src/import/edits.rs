@@ -91,11 +91,10 @@ pub(super) fn edits(
     }
     let cells = || layout.fields.iter().zip(&row.versions[0]);
     let ordinary = || cells().filter(|(it, _)| !it.is_counter).filter_map(|(_, it)| it.as_ref());
-    let oldest = marker::guess(layout, row);
+    let marker = marker::choose(layout, row);
     let mut edits = Edits { is_batched, ..Edits::default() };
     if ordinary().next().is_some() || (row.has_only_key() && layout.has_inserts()) {
-        let insert = |stamp| Edit { verb: Verb::Insert, stamp, values: Vec::new() };
-        edits.assigned.extend(marker::choose(layout, row, present.is_some()).map(insert));
+        edits.assigned.push(Edit { verb: Verb::Insert, stamp: marker, values: Vec::new() });
     }
     for (index, (field, cell)) in cells().enumerate() {
         let old = present.and_then(|row| row.versions[0][index].as_ref());
@@ -123,14 +122,14 @@ pub(super) fn edits(
             }
             Some(cell) if cell.elements.is_empty() => edits.assign(index, cell),
             Some(cell) => {
-                edits.clear(index, oldest);
+                edits.clear(index, marker);
                 edits.add((index, field), cell)?;
             }
             None => match old {
                 Some(_) if field.is_counter => {
                     edits.assigned.push(Edit::bare(Verb::Reset(index), 0));
                 }
-                Some(_) if !layout.is_lww() => edits.clear(index, oldest),
+                Some(_) if !layout.is_lww() => edits.clear(index, marker),
                 Some(old) if stale == Stale::Remove => edits.clear(index, above(old)),
                 _ => {}
             },
@@ -145,21 +144,19 @@ fn of_siblings(layout: &Layout, row: &Row, is_present: bool) -> Vec<Edit> {
     // Static columns count as absent if only the target's own ones have values.
     let has_extras =
         (is_present || layout.scope == Scope::Statics) && layout.extra_columns().next().is_some();
+    let marker = marker::choose(layout, row);
+    // Only the first version can outlive its values, because that takes an UPDATE.
+    let outlives_values = Some(marker) != marker::of_cells(layout, row);
     let mut edits = Vec::new();
     for version in row.versions.iter().rev() {
         let longest = version.iter().flatten().map(|it| it.stamp).max_by_key(|it| it.expiry);
         let is_first = edits.is_empty();
-        let (verb, stamp) = match (longest, marker::choose(layout, row, is_present)) {
-            (None, _) => (Verb::Insert, row.marker),
+        let (verb, stamp) = match longest {
+            None => (Verb::Insert, marker),
             // An INSERT keeps other columns only if it has a context.
-            (Some(longest), _) if has_extras && !(is_first && is_present) => {
-                (Verb::Derive, longest)
-            }
-            (Some(longest), None) if is_first => (Verb::Derive, longest),
-            (_, Some(chosen)) if is_first && chosen != marker::guess(layout, row) => {
-                (Verb::Insert, chosen)
-            }
-            (Some(longest), _) => (Verb::Insert, longest),
+            Some(longest) if has_extras && !(is_first && is_present) => (Verb::Derive, longest),
+            Some(_) if is_first && outlives_values => (Verb::Insert, marker),
+            Some(longest) => (Verb::Insert, longest),
         };
         edits.extend(of_version(version, verb, stamp));
     }

@@ -39,6 +39,17 @@ pub(super) enum ImportError {
     Bind(#[from] BindError),
     #[error("{table}: {error}\nthe import is incomplete: run the same command again to resume it")]
     Interrupted { table: String, error: Box<ImportError> },
+    #[error(
+        "{table}: {key}: the source does not report how long this row lives\nthe import is \
+         incomplete: run it again with --guess-ttl if whole rows expire, or with --keep-rows if \
+         only their values do"
+    )]
+    UnknownLifetime { table: String, key: String },
+    #[error(
+        "its {count} siblings differ, and the target keeps one; resolve them in the source, or add \
+         --siblings newest"
+    )]
+    Siblings { count: usize },
     #[error("the import is incomplete: {causes}; --verify lists what is missing")]
     Incomplete { causes: String },
     #[error("cancelled; nothing was changed")]
@@ -65,7 +76,11 @@ pub(super) enum ImportError {
 impl ImportError {
     /// Adds the table at which the import has stopped.
     pub(super) fn interrupting(self, layout: &Layout) -> Self {
-        Self::Interrupted { table: layout.shown(), error: Box::new(self) }
+        match self {
+            // The same command would stop at the same row.
+            Self::UnknownLifetime { .. } => self,
+            _ => Self::Interrupted { table: layout.shown(), error: Box::new(self) },
+        }
     }
 
     pub(super) fn exit(&self) -> Exit {

@@ -6,7 +6,7 @@ use shell::common::table::{Column, Role, Scope, Table};
 use types::{CqlType, Value};
 
 use super::key_forms;
-use super::marker::TtlGuess;
+use super::marker::TtlChoice;
 use super::schema::TableCopy;
 
 /// How many characters of a key's value are shown.
@@ -22,7 +22,20 @@ pub(super) struct Layout {
     pub(super) fields: Vec<Field>,
     pub(super) planned: TableCopy,
     pub(super) purpose: Purpose,
-    pub(super) ttl_guess: TtlGuess,
+    pub(super) choices: Choices,
+}
+
+/// What the user has decided about the rows that cannot be copied exactly.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Choices {
+    pub(super) ttl: Option<TtlChoice>,
+    pub(super) siblings: Option<SiblingChoice>,
+}
+
+/// The values of `--siblings`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub(super) enum SiblingChoice {
+    Newest,
 }
 
 /// What a pass does, and so which differences between two rows count.
@@ -53,7 +66,7 @@ impl Layout {
         planned: &TableCopy,
         target: &Table,
         purpose: Purpose,
-        ttl_guess: TtlGuess,
+        choices: Choices,
     ) -> Vec<Self> {
         let mut source = Table {
             keyspace: planned.source.keyspace.clone(),
@@ -76,7 +89,7 @@ impl Layout {
             fields: source.columns.iter().filter(|it| it.role == role).map(field).collect(),
             planned: planned.clone(),
             purpose,
-            ttl_guess,
+            choices,
         };
         let statics = Some(of(Scope::Statics, Role::Static)).filter(|it| !it.fields.is_empty());
         [of(Scope::Rows, Role::Regular)].into_iter().chain(statics).collect()
@@ -118,7 +131,12 @@ impl Layout {
 
     /// Whether values and bare keys expire although the source reports no TTL for them.
     pub(super) fn guesses_ttls(&self) -> bool {
-        self.ttl_guess == TtlGuess::Expire
+        self.choices.ttl == Some(TtlChoice::Expire) && !self.planned.reports_expiry
+    }
+
+    /// Whether the user wants every row to stay after its values have expired.
+    pub(super) fn keeps_rows(&self) -> bool {
+        self.choices.ttl == Some(TtlChoice::Keep) && self.has_markers()
     }
 
     /// Returns the columns of this pass that only the target has.

@@ -61,7 +61,9 @@ impl<'a> Mirror<'a> {
             Err(ImportError::Target(error)) if is_invalid(&error) => {
                 Ok(Some(format!("not imported: {error}")))
             }
-            Err(ImportError::Value(error)) => Ok(Some(format!("not imported: {error}"))),
+            Err(error @ (ImportError::Value(_) | ImportError::Siblings { .. })) => {
+                Ok(Some(format!("not imported: {error}")))
+            }
             outcome => outcome,
         }
     }
@@ -89,17 +91,12 @@ impl<'a> Mirror<'a> {
         let (mut is_raised, mut may_arrive_late) = (false, false);
         loop {
             let present = self.target.row_at(key, Consistency::All).await?;
-            let mut row = self.source.row(key).await?;
+            let row = self.source.row(key).await?;
             if row.is_some() && !is_from_source {
                 return Ok(None);
             }
             let remaining = difference(row.as_ref(), present.as_ref(), self.layout);
-            if let Some(row) = &mut row {
-                row.fit(self.layout);
-            }
-            if writes == WRITES_MAX
-                || difference(row.as_ref(), present.as_ref(), self.layout).is_none()
-            {
+            if writes == WRITES_MAX || remaining.is_none() {
                 let count = if row.is_some() { &self.written } else { &self.deleted };
                 count.set(count.get() + u64::from(writes > 0));
                 self.raised.set(self.raised.get() + u64::from(is_raised));

@@ -48,6 +48,8 @@ pub(super) struct Reader<'a> {
     by_key: Prepared,
     /// For each field, whether its write time and TTL are selected.
     is_timed: Vec<bool>,
+    /// Whether `expiry()` and the node's clock follow the key.
+    has_expiry: bool,
     page_rows: Shared<u16>,
     page_rows_max: u16,
 }
@@ -106,6 +108,11 @@ impl<'a> Reader<'a> {
         let table = endpoint.table(layout);
         let (token, mut is_timed) = (table.token(), Vec::new());
         let mut selectors = vec![token.clone(), list(layout.key())];
+        // The columns that only the target has can keep its rows alive, so it is not compared.
+        let is_comparable = endpoint.is_source || layout.extra_columns().next().is_none();
+        let has_expiry =
+            layout.planned.reports_expiry && layout.scope == Scope::Rows && is_comparable;
+        selectors.extend(has_expiry.then(|| "expiry(), current_timestamp()".to_owned()));
         for field in &layout.fields {
             let name = quoted(&field.name);
             let has_times = if endpoint.is_source { field.is_timed } else { !field.is_counter };
@@ -134,6 +141,7 @@ impl<'a> Reader<'a> {
             range_rows_max: if needs_limit { PARTITION_ROWS_MAX } else { u16::MAX },
             by_key: endpoint.prepare(&by_key).await?,
             is_timed,
+            has_expiry,
             page_rows: Shared::new(FIRST_PAGE_ROWS.min(page_rows_max)),
             page_rows_max,
         })
@@ -230,8 +238,11 @@ impl<'a> Reader<'a> {
         for key in self.layout.source_keys(key).unwrap_or_else(|| vec![key.to_vec()]) {
             found.extend(self.row_at(&key, self.endpoint.level).await?);
         }
-        let join =
-            |one: Row, other: Row| Row { versions: [one.versions, other.versions].concat(), ..one };
+        let join = |one: Row, other: Row| Row {
+            versions: [one.versions, other.versions].concat(),
+            expiries: [one.expiries, other.expiries].concat(),
+            ..one
+        };
         Ok(found.into_iter().rev().reduce(join).map(|row| self.fitted(row)))
     }
 
@@ -265,11 +276,11 @@ impl<'a> Reader<'a> {
 
     /// Drops from a row of the source what does not count for the [`Purpose`] of the pass.
     fn fitted(&self, mut row: Row) -> Row {
-        let Layout { purpose, target, .. } = self.layout;
-        let is_lossy =
-            *purpose == Purpose::Copy || (*purpose == Purpose::Mirror && target.keeps_siblings());
-        if self.endpoint.is_source && is_lossy {
-            row.fit(self.layout);
+        if self.endpoint.is_source {
+            row.resolve(self.layout);
+            if self.layout.purpose != Purpose::Verify {
+                row.fit(self.layout);
+            }
         }
         row
     }
@@ -293,22 +304,27 @@ impl<'a> Reader<'a> {
         let mut rows: Vec<Row> = Vec::with_capacity(results.len());
         let has_statics =
             self.endpoint.table(self.layout).columns.iter().any(|it| it.role == Role::Static);
-        let marker = guessed_stamp(&[], self.layout.guesses_ttls());
+        let fields_at = 1 + key_len + 2 * usize::from(self.has_expiry);
         for result in results {
             let key: Vec<_> = (1..=key_len).map_while(|at| result.raw(at).cloned()).collect();
             // A partition with only static columns is returned without clustering columns.
             if has_statics && key.len() < key_len {
                 continue;
             }
-            let (version, end) = self.version(result, 1 + key_len, read_us).map_err(malformed)?;
+            let (version, end) = self.version(result, fields_at, read_us).map_err(malformed)?;
             // With `context()`, a row that does not exist is returned with no siblings.
             let is_absent = result.raw(end + 1).is_some_and(|count| count[..] == [0; 4]);
             let is_static = self.layout.scope == Scope::Statics;
             if is_absent || (is_static && version.iter().all(Option::is_none)) {
                 continue;
             }
+            let expiry = self.has_expiry.then(|| row_expiry(result, 1 + key_len, read_us));
+            let expiry = expiry.map(|it| it.ok_or_else(|| malformed("a row"))).transpose()?;
             match rows.last_mut() {
-                Some(row) if row.key == key => row.versions.push(version),
+                Some(row) if row.key == key => {
+                    row.versions.push(version);
+                    row.expiries.extend(expiry);
+                }
                 _ => rows.push(Row {
                     token: result
                         .raw(0)
@@ -318,7 +334,8 @@ impl<'a> Reader<'a> {
                     versions: vec![version],
                     context: result.raw(end).cloned(),
                     read_us,
-                    marker,
+                    expiries: Vec::from_iter(expiry),
+                    forced_us: None,
                     losses: Losses::default(),
                 }),
             }
@@ -435,6 +452,13 @@ fn stamp((time, ttl): Times<'_>, read_us: i64) -> Option<Stamp> {
         None => Expiry::Never,
     };
     Some(Stamp { time_us: time.map_or(Some(0), number)?, expiry })
+}
+
+/// Converts the results of `expiry()` and `current_timestamp()` to this machine's clock.
+fn row_expiry(result: &driver::Row, at: usize, read_us: i64) -> Option<Expiry> {
+    let Some(end_ms) = result.raw(at) else { return Some(Expiry::Never) };
+    let remaining_ms = number(end_ms)?.checked_sub(number(result.raw(at + 1)?)?)?;
+    Some(Expiry::AtUs(read_us.saturating_add(remaining_ms.saturating_mul(1_000))))
 }
 
 fn number(bytes: &[u8]) -> Option<i64> {

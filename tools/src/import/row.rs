@@ -7,7 +7,9 @@ use std::cmp::Reverse;
 use bytes::Bytes;
 use types::{CqlType, Value};
 
-use super::layout::{Field, Layout, Purpose};
+use super::error::ImportError;
+use super::layout::{Field, Layout, Purpose, SiblingChoice};
+use super::marker;
 
 /// By how much two write times or two expiry times may differ and count as equal. A TTL is read and
 /// written at different moments, and an application that writes to both clusters may let each
@@ -28,8 +30,10 @@ pub(super) struct Row {
     pub(super) context: Option<Bytes>,
     /// The wall clock before the read.
     pub(super) read_us: i64,
-    /// The stamp of the row marker, if the row has no cell to take one from.
-    pub(super) marker: Stamp,
+    /// The `expiry()` of each version. It is empty if that was not read.
+    pub(super) expiries: Vec<Expiry>,
+    /// The write time with which a mirror replaces the target's row marker.
+    pub(super) forced_us: Option<i64>,
     pub(super) losses: Losses,
 }
 
@@ -71,6 +75,15 @@ pub(super) enum Expiry {
     /// After the table's `default_time_to_live`.
     TableDefault,
     Never,
+}
+
+impl Expiry {
+    fn is_near(self, other: Self) -> bool {
+        match (self, other) {
+            (Self::AtUs(one), Self::AtUs(other)) => is_near(one, other),
+            _ => self == other,
+        }
+    }
 }
 
 impl Stamp {
@@ -116,28 +129,59 @@ impl Cell {
         }
         let count = self.elements.len().max(target.elements.len()).max(1);
         let mut pairs = self.stamps().zip(target.stamps()).take(count);
-        let is_near = |one: i64, other| one.abs_diff(other) <= TOLERANCE_US;
         let is_on_time =
             |one, other| is_near(one, other) || (purpose == Purpose::Mirror && one < other);
         pairs.find_map(|(one, other)| match (one.expiry, other.expiry) {
             _ if self.is_guessed => None,
             // A list that the application has changed during the import may get a later time.
             _ if !field.is_list() && !is_on_time(one.time_us, other.time_us) => Some("write time"),
-            (Expiry::AtUs(one), Expiry::AtUs(other)) if is_near(one, other) => None,
-            (one, other) => (one != other).then_some("TTL"),
+            (one, other) => (!one.is_near(other)).then_some("TTL"),
         })
     }
 }
 
 impl Row {
-    /// Drops what the target's conflict mode cannot keep, and records that in `losses`.
-    pub(super) fn fit(&mut self, layout: &Layout) {
-        let has_siblings = self.versions.len() > 1;
-        if !layout.target.keeps_siblings() {
-            self.losses.siblings = has_siblings;
-            self.versions.truncate(1);
+    /// Reduces the siblings to one for a target that keeps one, if they are equal or the user has
+    /// chosen the newest.
+    pub(super) fn resolve(&mut self, layout: &Layout) {
+        if layout.target.keeps_siblings() {
             return;
         }
+        let Some((newest, older)) = self.versions.split_first_mut() else { return };
+        if older.iter().all(|version| has_same_values(newest, version, layout)) {
+            // The source shows a value for as long as one sibling has it.
+            let expiry = |cell: &Option<Cell>| cell.as_ref().map(|cell| cell.stamp.expiry);
+            for (index, cell) in older.iter_mut().flat_map(|it| it.iter_mut().enumerate()) {
+                if expiry(cell) > expiry(&newest[index]) {
+                    newest[index] = cell.take();
+                }
+            }
+            self.versions.truncate(1);
+        } else if layout.choices.siblings == Some(SiblingChoice::Newest) {
+            self.losses.siblings = true;
+            self.versions.truncate(1);
+            self.expiries.truncate(1);
+        }
+    }
+
+    /// Fails if writing this row needs a choice that the user has not made.
+    pub(super) fn check(&self, layout: &Layout) -> Result<(), ImportError> {
+        if self.versions.len() > 1 && !layout.target.keeps_siblings() {
+            return Err(ImportError::Siblings { count: self.versions.len() });
+        }
+        if layout.choices.ttl.is_none() && marker::is_in_doubt(layout, self) {
+            let key = layout.shown_key(&self.key);
+            return Err(ImportError::UnknownLifetime { table: layout.source.shown(), key });
+        }
+        Ok(())
+    }
+
+    /// Joins the TTLs that a siblings table cannot keep apart, and records that in `losses`.
+    pub(super) fn fit(&mut self, layout: &Layout) {
+        if !layout.target.keeps_siblings() {
+            return;
+        }
+        let has_siblings = self.versions.len() > 1;
         for version in &mut self.versions {
             let whole = Stamp::spanning(version.iter().flatten().map(|cell| cell.stamp));
             for cell in version.iter_mut().flatten() {
@@ -166,14 +210,26 @@ impl Row {
             };
             unmatched.swap_remove(equal);
         }
-        None
+        self.ends_apart(target, layout).then(|| "the expiry of the row differs".to_owned())
+    }
+
+    /// Whether the target's row is known to disappear at another time than this one should.
+    fn ends_apart(&self, target: &Self, layout: &Layout) -> bool {
+        target.expiry().is_some_and(|found| !found.is_near(marker::lifetime(layout, self)))
+    }
+
+    /// Returns when the last version disappears, if that was read.
+    pub(super) fn expiry(&self) -> Option<Expiry> {
+        self.expiries.iter().copied().max()
     }
 
     /// Gives this write time to the cells that differ from the target's. Returns whether `--verify`
     /// compares the time of one of them.
     pub(super) fn raise(&mut self, target: Option<&Self>, time_us: i64, layout: &Layout) -> bool {
         let mut is_compared = false;
-        self.marker.time_us = time_us;
+        if self.has_only_key() || target.is_some_and(|it| self.ends_apart(it, layout)) {
+            self.forced_us = Some(time_us);
+        }
         for (index, (field, cell)) in layout.fields.iter().zip(&mut self.versions[0]).enumerate() {
             let Some(cell) = cell else { continue };
             let old = target.and_then(|row| row.versions[0][index].as_ref());
@@ -237,6 +293,17 @@ fn first_difference<'l>(
         (None, None) => None,
         _ => Some(("value", field)),
     })
+}
+
+fn has_same_values(one: &Version, other: &Version, layout: &Layout) -> bool {
+    layout.fields.iter().zip(one.iter().zip(other)).all(|(field, cells)| match cells {
+        (Some(one), Some(other)) => is_same_value(&field.kind, &one.value, &other.value),
+        (one, other) => one.is_none() && other.is_none(),
+    })
+}
+
+fn is_near(one_us: i64, other_us: i64) -> bool {
+    one_us.abs_diff(other_us) <= TOLERANCE_US
 }
 
 fn is_same_value(kind: &CqlType, one: &[u8], other: &[u8]) -> bool {

@@ -35,7 +35,8 @@ use self::planner::Planner;
 use self::script::Script;
 pub(super) use self::size::Size;
 use self::table::Table;
-use super::marker::TtlGuess;
+use super::layout::Choices;
+use super::marker::TtlChoice;
 
 /// The options of `starling import` that concern the schema.
 #[derive(Debug, Clone, Args)]
@@ -75,6 +76,7 @@ pub(super) struct Plan {
 
 /// A table whose rows are copied. The target has every column of the source, with the same type.
 #[derive(Debug, Clone)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub(super) struct TableCopy {
     pub(super) source: TableName,
     pub(super) target: TableName,
@@ -87,6 +89,10 @@ pub(super) struct TableCopy {
     pub(super) columns: Vec<String>,
     /// The columns for which the source refuses `ttl()` and `writetime()`.
     pub(super) untimed: Vec<String>,
+    /// Whether the source has `expiry()`, which says how long a row lives.
+    pub(super) reports_expiry: bool,
+    /// Whether the source table has a `default_time_to_live`.
+    pub(super) has_default_ttl: bool,
     /// Whether stand-ins can answer a read of the source.
     pub(super) has_sloppy_reads: bool,
     /// Whether the source has COMPACT STORAGE.
@@ -123,7 +129,7 @@ pub(super) async fn plan(
 
 impl Plan {
     /// Returns the output of `--dry-run`.
-    pub(super) fn report(&self, is_mirror: bool, ttl_guess: TtlGuess) -> String {
+    pub(super) fn report(&self, is_mirror: bool, choices: Choices) -> String {
         let mirrored = self.tables.iter().filter(|table| is_mirror && table.exists);
         let deletion = |table: &TableCopy| {
             format!(
@@ -140,7 +146,7 @@ impl Plan {
             ("Statements to run", [self.script.statements(), self.views.statements()].concat()),
             ("Rows to copy", rows.chain(total).collect()),
             ("Left out or changed", [deletions, self.warnings(), self.risks.clone()].concat()),
-            ("Depending on the rows", self.possible_losses(is_mirror, ttl_guess)),
+            ("Depending on the rows", self.possible_losses(is_mirror, choices.ttl)),
         ];
         let section = |(title, mut lines): (&str, Vec<String>)| {
             if lines.is_empty() {
@@ -152,7 +158,7 @@ impl Plan {
     }
 
     /// Returns the losses that only the rows can confirm. A dry run reads no rows.
-    fn possible_losses(&self, is_mirror: bool, ttl_guess: TtlGuess) -> Vec<String> {
+    fn possible_losses(&self, is_mirror: bool, ttl: Option<TtlChoice>) -> Vec<String> {
         let overwritten = self.tables.iter().filter(|table| table.exists && !is_mirror);
         let overwrite = |table: &TableCopy| {
             let undone = match table.mode {
@@ -161,11 +167,13 @@ impl Plan {
             };
             format!("table {}: the import {undone}", table.target)
         };
-        let expiry = match ttl_guess {
-            _ if self.tables.iter().all(|table| table.is_compact) => None,
-            TtlGuess::NewRows => Some("a new row expires with its values; --keep-rows prevents it"),
-            TtlGuess::Expire => Some("even a permanent row expires with its values (--guess-ttl)"),
-            TtlGuess::Keep => None,
+        let expiry = match ttl {
+            _ if self.tables.iter().all(|table| table.reports_expiry) => None,
+            None => Some("a row whose values expire needs --guess-ttl or --keep-rows"),
+            Some(TtlChoice::Expire) => {
+                Some("even a permanent row expires with its values (--guess-ttl)")
+            }
+            Some(TtlChoice::Keep) => None,
         };
         overwritten.map(overwrite).chain(expiry.map(str::to_owned)).collect()
     }
@@ -212,7 +220,7 @@ impl TableCopy {
             (table.allows_partial_keys(), "rows that lack clustering columns cannot be imported"),
             (
                 from == Some(Siblings) && self.mode != Siblings,
-                "only the newest sibling of a row is copied; SHOW CONFLICTS lists the siblings",
+                "rows whose siblings differ need --siblings newest; SHOW CONFLICTS lists them",
             ),
             (from == Some(Merge), "hidden values are not copied; SHOW CONFLICTS lists them"),
             (

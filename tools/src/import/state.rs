@@ -16,7 +16,7 @@ use shell::common::state_file::{StateError, StateFile};
 use super::error::ImportError;
 use super::layout::Layout;
 use super::row::Row;
-use super::{marker, say};
+use super::say;
 
 /// The version of the file's format.
 const FORMAT: u32 = 1;
@@ -86,8 +86,6 @@ pub(super) struct Tally {
     pub(super) partial_keys: u64,
     /// The CQL partitions that the source cannot read.
     pub(super) unreadable: u64,
-    /// The rows that may or may not outlive their values in the source.
-    pub(super) guessed: u64,
 }
 
 impl ImportState {
@@ -193,8 +191,7 @@ impl Tally {
             rows: rows.len() as u64,
             had_siblings: count(|row| row.losses.siblings),
             extended: count(|row| row.losses.ttls),
-            only_keys: count(Row::has_only_key),
-            guessed: rows.iter().filter(|row| marker::is_in_doubt(layout, row)).count() as u64,
+            only_keys: if layout.planned.reports_expiry { 0 } else { count(Row::has_only_key) },
             ..Self::default()
         }
     }
@@ -209,7 +206,6 @@ impl Tally {
             only_keys: self.only_keys + other.only_keys,
             partial_keys: self.partial_keys + other.partial_keys,
             unreadable: self.unreadable + other.unreadable,
-            guessed: self.guessed + other.guessed,
         }
     }
 
@@ -256,7 +252,7 @@ mod tests {
         r#"{"format":1,"passes":{"other ONE":{"open":[{"tokens":{"after":1,"last":2},"#,
         r#""paging_state":[7]}],"rest":{"after":2,"last":9},"tally":{"rows":5,"refused":0,"#,
         r#""replaced":0,"had_siblings":0,"extended":0,"only_keys":0,"partial_keys":0,"#,
-        r#""unreadable":0,"guessed":0},"truncations":0,"#,
+        r#""unreadable":0},"truncations":0,"#,
         r#""origin":{"source":["a","b"],"target":["t"],"began_us":3}}}}"#
     );
 

@@ -10,7 +10,6 @@ use shell::common::table::Scope;
 
 use super::error::ImportError;
 use super::layout::{Layout, Purpose};
-use super::marker::TtlGuess;
 use super::say;
 use super::state::Tally;
 
@@ -79,7 +78,7 @@ pub(super) fn warn_of_untimed(layout: &Layout) {
     let effect = match layout.purpose {
         Purpose::Verify => "only their values are compared",
         _ if layout.guesses_ttls() => "they expire with the other columns of each row",
-        _ => "they never expire in the target, unless you give --guess-ttl",
+        _ => "they never expire in the target",
     };
     if !names.is_empty() {
         let table = layout.source.shown();
@@ -92,15 +91,13 @@ pub(super) fn warn_of_losses(layout: &Layout, tally: &Tally) {
     let only_keys = if layout.guesses_ttls() {
         "had only a key, whose TTL cannot be read; the table's default applies"
     } else {
-        "had only a key, whose TTL cannot be read; without --guess-ttl such a row never expires"
+        "had only a key, whose TTL cannot be read; such a row never expires"
     };
-    let guessed = guess_warning(layout);
     for (rows, what) in [
         (tally.replaced, "had other values in the target, which were replaced"),
         (tally.had_siblings, "had siblings, of which only the newest was copied"),
         (tally.extended, "had TTLs that a siblings table cannot keep apart; the longest was kept"),
         (tally.only_keys, only_keys),
-        (tally.guessed, guessed.as_str()),
         (tally.partial_keys, "lacked clustering columns (COMPACT STORAGE), and cannot be imported"),
     ] {
         if rows > 0 {
@@ -114,26 +111,4 @@ pub(super) fn warn_of_losses(layout: &Layout, tally: &Tally) {
         let source = layout.source.shown();
         say(&format!("note: hidden values are not copied; SHOW CONFLICTS {source} lists them"));
     }
-}
-
-/// Says what happens to the rows whose values expire, and how to get the opposite.
-fn guess_warning(layout: &Layout) -> String {
-    let (effect, choice) = match layout.ttl_guess {
-        TtlGuess::NewRows if layout.planned.exists => (
-            "New rows expire with their values, and existing rows keep their own lifetime",
-            "--keep-rows to keep all their keys, or with --guess-ttl to let all expire",
-        ),
-        TtlGuess::NewRows | TtlGuess::Expire => {
-            ("The written rows expire with their values", "--keep-rows to keep their keys")
-        }
-        TtlGuess::Keep => (
-            "The keys of the written rows never expire",
-            "--guess-ttl into an empty table to let them expire",
-        ),
-    };
-    let how = if layout.purpose == Purpose::Mirror { " without --mirror and" } else { "" };
-    format!(
-        "had values with a TTL, and the source does not report the TTL of a row itself. {effect}. \
-         Import again{how} with {choice}"
-    )
 }

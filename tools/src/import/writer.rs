@@ -19,7 +19,7 @@ use types::Consistency;
 use super::edits::{Edit, Stale, Verb, edits};
 use super::error::ImportError;
 use super::layout::Layout;
-use super::marker::{self, TtlGuess};
+use super::marker;
 use super::reader::{Reader, is_invalid};
 use super::row::Row;
 use super::state::Tally;
@@ -93,7 +93,9 @@ impl<'a> Writer<'a> {
         let why = match self.write_with_retries(rows, lookup).await {
             Ok(replaced) => return Ok(Tally { replaced, ..Tally::of(rows, self.layout) }),
             Err(ImportError::Target(error)) if is_invalid(&error) => error.to_string(),
-            Err(ImportError::Value(error)) => error.to_string(),
+            Err(error @ (ImportError::Value(_) | ImportError::Siblings { .. })) => {
+                error.to_string()
+            }
             Err(error) => return Err(error),
         };
         if let [row] = rows {
@@ -131,6 +133,7 @@ impl<'a> Writer<'a> {
     }
 
     async fn attempt(&self, rows: &[Row], lookup: Lookup) -> Result<u64, ImportError> {
+        rows.iter().try_for_each(|row| row.check(self.layout))?;
         let is_known = |row: &Row| self.layout.needs_lookups() && row.token <= lookup.last_token;
         let (known, fresh) = rows.split_at(rows.partition_point(is_known));
         let found = try_join_all(known.iter().map(|row| self.look_up(row, lookup.level))).await?;
@@ -156,6 +159,7 @@ impl<'a> Writer<'a> {
     ) -> Result<(), ImportError> {
         let (mut batch, mut sequences, now_us) = (Vec::new(), Vec::new(), wall_us());
         for (row, present) in rows {
+            row.check(self.layout)?;
             let bytes = row.bytes().max(present.map_or(0, Row::bytes));
             let is_batched = bytes <= BATCH_BYTES_MAX;
             let edits = edits(self.layout, row, present, self.stale, is_batched)?;
@@ -191,10 +195,8 @@ impl<'a> Writer<'a> {
         let differs = |row: &Row| row.difference(&present, self.layout).is_some();
         // The application may have written to both sides since the source was read.
         let row = if differs(row) { self.source.row(&row.key).await? } else { Some(row.clone()) };
-        // Markers cannot be compared, so the user's choice is written to equal rows too.
-        let needs_marker = |row: &Row| {
-            self.layout.ttl_guess != TtlGuess::NewRows && marker::is_in_doubt(self.layout, row)
-        };
+        // An unreported lifetime cannot be compared, so the user's choice goes to equal rows too.
+        let needs_marker = |row: &Row| marker::is_in_doubt(self.layout, row);
         let row = row.filter(|row| self.layout.is_lww() || differs(row) || needs_marker(row));
         Ok(row.map(|row| (row, Some(present))))
     }

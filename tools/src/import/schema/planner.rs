@@ -257,6 +257,8 @@ impl<'a> Planner<'a> {
             source_id: table.id,
             columns: table.column_names(),
             untimed: self.untimed_columns(table, from).await?,
+            reports_expiry: table.mode.is_some() && self.accepts("expiry()", from).await?,
+            has_default_ttl: table.options.get("default_time_to_live").is_some_and(|it| it != "0"),
             has_sloppy_reads: table.options.get("sloppy_reads").is_some_and(|it| it != "false"),
             is_compact: table.is_compact(),
             exists: existing.is_some(),
@@ -276,17 +278,18 @@ impl<'a> Planner<'a> {
     ) -> Result<Vec<String>, SchemaError> {
         let mut untimed = Vec::new();
         for column in table.composite_values() {
-            let probe = format!(
-                "SELECT ttl({}) FROM {}.{}",
-                quoted(column),
-                quoted(&name.keyspace),
-                quoted(&name.table)
-            );
-            if self.source.validate(&probe).await?.is_err() {
+            if !self.accepts(&format!("ttl({})", quoted(column)), name).await? {
                 untimed.push(column.to_owned());
             }
         }
         Ok(untimed)
+    }
+
+    /// Whether the source accepts a selector for a table.
+    async fn accepts(&self, selector: &str, name: &TableName) -> Result<bool, SchemaError> {
+        let probe =
+            format!("SELECT {selector} FROM {}.{}", quoted(&name.keyspace), quoted(&name.table));
+        Ok(self.source.validate(&probe).await?.is_ok())
     }
 
     /// Returns why a table cannot be imported, as far as the source alone shows it.
