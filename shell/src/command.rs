@@ -339,6 +339,9 @@ fn login(arguments: &[&str]) -> Parsed {
 
 fn source(arguments: &[&str]) -> Parsed {
     match arguments {
+        [name, ..] if name.starts_with(['‘', '“']) => {
+            form("SOURCE 'file', with straight quotes")
+        }
         [name] => Ok(Command::Source(path(name))),
         _ => form("SOURCE 'file'"),
     }

@@ -11,13 +11,11 @@ use std::io::{self, BufRead};
 use sql::{LineScanner, STATEMENT_BYTES_MAX, split_at_most};
 
 use crate::command::Command;
+use crate::common::text::{InvalidText, TextDecoder};
 use crate::copy::is_copy;
 
 /// The maximum number of statements that end in one line.
 const LINE_STATEMENTS_MAX: usize = 1_000_000;
-
-/// Some editors write this before the first line.
-const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
 /// The text of one command or statement, without its semicolon.
 pub(crate) type Item = String;
@@ -58,41 +56,71 @@ pub(crate) fn has_password(text: &str) -> bool {
 /// which may be a line that is longer than any statement. A line that ends with a CR alone keeps
 /// it.
 pub(crate) fn lines(reader: impl BufRead) -> impl Iterator<Item = io::Result<String>> {
-    let mut reader = Some(reader);
+    let decoder = Some(TextDecoder::new(None));
+    let mut script = Some(Script { reader, decoder, text: String::new(), at: 0, invalid: None });
     (1..).map_while(move |number| {
-        let line = read_line(reader.as_mut()?, number).transpose()?;
-        reader.take_if(|_| line.is_err());
+        let line = script.as_mut()?.read_line(number).transpose()?;
+        script.take_if(|_| line.is_err());
         Some(line)
     })
 }
 
-fn read_line(reader: &mut impl BufRead, number: u64) -> io::Result<Option<String>> {
-    let mut line = Vec::new();
-    let mut end = None;
-    while end.is_none() {
-        let buffer = buffered(reader)?;
-        if buffer.is_empty() {
-            break;
+/// A script that is decoded while it is read.
+struct Script<R> {
+    reader: R,
+    /// `None` after the last chunk or an invalid one.
+    decoder: Option<TextDecoder>,
+    /// The text of the current chunk, and the offset of its unread part.
+    text: String,
+    at: usize,
+    /// The error that follows `text`.
+    invalid: Option<InvalidText>,
+}
+
+impl<R: BufRead> Script<R> {
+    fn read_line(&mut self, number: u64) -> io::Result<Option<String>> {
+        let mut line = String::new();
+        let mut end = None;
+        while end.is_none() {
+            let unread = self.unread()?;
+            if unread.is_empty() {
+                break;
+            }
+            let len = unread.bytes().take_while(|byte| !matches!(byte, b'\n' | b'\r')).count();
+            if line.len() + len > STATEMENT_BYTES_MAX {
+                return Err(io::Error::other(TooLong::Line { number }));
+            }
+            line.push_str(&unread[..len]);
+            end = unread.as_bytes().get(len).copied();
+            self.at += len + usize::from(end.is_some());
         }
-        let len = buffer.iter().take_while(|byte| !matches!(byte, b'\n' | b'\r')).count();
-        if line.len() + len > STATEMENT_BYTES_MAX {
-            return Err(io::Error::other(TooLong::Line { number }));
+        match end {
+            None if line.is_empty() => return Ok(None),
+            Some(b'\r') if self.unread()?.starts_with('\n') => self.at += 1,
+            Some(b'\r') => line.push('\r'),
+            _ => {}
         }
-        line.extend_from_slice(&buffer[..len]);
-        end = buffer.get(len).copied();
-        reader.consume(len + usize::from(end.is_some()));
+        Ok(Some(line))
     }
-    match end {
-        None if line.is_empty() => return Ok(None),
-        Some(b'\r') if buffered(reader)?.starts_with(b"\n") => reader.consume(1),
-        Some(b'\r') => line.push(b'\r'),
-        _ => {}
+
+    /// Returns the next text, which is empty only at the end of the script.
+    fn unread(&mut self) -> io::Result<&str> {
+        while self.at == self.text.len() {
+            let Some(decoder) = &mut self.decoder else {
+                return self.invalid.map_or(Ok(""), |error| Err(error.into()));
+            };
+            let bytes = buffered(&mut self.reader)?;
+            let len = bytes.len();
+            self.text.clear();
+            self.at = 0;
+            self.invalid = decoder.decode(bytes, len == 0, &mut self.text).err();
+            self.reader.consume(len);
+            if len == 0 || self.invalid.is_some() {
+                self.decoder = None;
+            }
+        }
+        Ok(&self.text[self.at..])
     }
-    if number == 1 && line.starts_with(BYTE_ORDER_MARK) {
-        line.drain(..BYTE_ORDER_MARK.len());
-    }
-    let invalid = |_| io::Error::other(format!("line {number} is not valid UTF-8"));
-    String::from_utf8(line).map(Some).map_err(invalid)
 }
 
 /// Like [`BufRead::fill_buf`], but retries a read that a signal interrupted.
@@ -237,6 +265,22 @@ mod tests {
             assert_eq!(cut(&read), (items, String::new()), "{end:?}");
         }
         assert_eq!(cut(&["-- a\rCAUSAL ON\rUSE k;"]).0, ["CAUSAL ON", "USE k"]);
+    }
+
+    #[test]
+    fn a_script_with_a_byte_order_mark_may_be_utf16() {
+        let units = "\u{feff}-- Größe\r\nUSE k;".encode_utf16();
+        let bytes: Vec<u8> = units.flat_map(u16::to_le_bytes).collect();
+        let reader = io::BufReader::with_capacity(1, &bytes[..]);
+        let read: Vec<_> = lines(reader).map(Result::unwrap).collect();
+        assert_eq!(read, ["-- Größe", "USE k;"]);
+    }
+
+    #[test]
+    fn a_script_ends_before_its_first_invalid_line() {
+        let read = lines(&b"USE k;\nUSE l; -- Gr\xf6\xdfe\nUSE m;"[..]);
+        let read: Vec<_> = read.map(|line| line.unwrap_or_else(|it| it.to_string())).collect();
+        assert_eq!(read, ["USE k;", "line 2 is not valid UTF-8: save the file as UTF-8"]);
     }
 
     #[test]

@@ -2,7 +2,6 @@
 
 use std::cell::Cell;
 use std::ffi::OsString;
-use std::fs;
 use std::io::{self, IsTerminal as _};
 use std::net::IpAddr;
 use std::os::unix::process::CommandExt as _;
@@ -16,6 +15,7 @@ use server::network::Cuts;
 use server::node::Ended;
 use server::store::directory::DataDirectory;
 use shell::Exit;
+use shell::common::text;
 use tokio::runtime::{Builder, Handle};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::oneshot;
@@ -271,8 +271,8 @@ impl ServeArgs {
 /// Returns the name and the contents of a configuration file.
 fn read(path: &Path) -> Result<(String, String)> {
     let name = path.display().to_string();
-    let text = fs::read_to_string(path).with_context(|| format!("cannot read {name}"))?;
-    Ok((name, text))
+    let content = text::read(path).with_context(|| format!("cannot read {name}"))?;
+    Ok((name, content))
 }
 
 /// Parses `key=value`.

@@ -45,6 +45,8 @@ impl Direction {
 pub(crate) enum FormError {
     #[error("expected {wanted} instead of {found}; {FORM}")]
     Expected { wanted: &'static str, found: String },
+    #[error("{0}")]
+    CurlyQuote(&'static str),
     #[error("{quote} is not closed")]
     Open { quote: char },
     #[error(transparent)]
@@ -67,7 +69,8 @@ impl CopyCommand {
 
     /// Parses a COPY command. Returns `None` if the text does not start with COPY.
     pub(crate) fn parse(text: &str) -> Option<Result<Self, FormError>> {
-        is_copy(text).then(|| tokens(text).and_then(|tokens| Reader::new(tokens).copy()))
+        let parsed = is_copy(text).then(|| Reader::new(tokens(text)?).copy())?;
+        Some(parsed.map_err(|it| sql::curly_quote_hint(text).map_or(it, FormError::CurlyQuote)))
     }
 }
 
