@@ -134,13 +134,13 @@ impl User {
         const WITHOUT_SH: &str = "PATH=/nonexistent";
         self.sh("echo earlier > gap")?;
         for (variable, options, status, message) in [
-            ("", "--output gap", 0, "the position file is missing"),
-            ("", "--output gap --new-output", 0, "the changes since those lines are skipped"),
-            ("", "--output gap --snapshot", 0, "the deletes since those lines are skipped"),
-            ("", ">> gap", 0, "the changes since those lines are skipped"),
-            ("", "--snapshot --exec true", 0, "has read only 0 of"),
-            ("", "--snapshot --exec 'dd bs=5 count=1'", 0, "has read only 5 of"),
-            ("", "--snapshot --exec 'cat /dev/stdin'", 0, "carol"),
+            ("", "--output gap", 78, "the position file is missing"),
+            ("", "--output gap --snapshot", 78, "the position file is missing"),
+            ("", ">> gap", 78, "the position file is missing"),
+            ("", "--output gap --new-output", 0, "status 0"),
+            ("", "--snapshot --exec true", 1, "has read only 0 of"),
+            ("", "--new-output --exec 'dd bs=5 count=1'", 1, "has read only 5 of"),
+            ("", "--new-output --exec 'cat /dev/stdin'", 0, "carol"),
             (WITHOUT_SH, "--snapshot --exec '/bin/cat > sink'", 1, "there is no `sh`"),
             (WITHOUT_SH, "--new-output --exec '/bin/cat \"-\"'", 0, "carol"),
         ] {

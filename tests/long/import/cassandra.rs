@@ -85,6 +85,7 @@ fn every_type_and_a_large_table_arrive_from_cassandra() -> Result<()> {
     if is_measured() {
         sides.compare_with_csv(rows)?;
     }
+    sides.choose_lifetimes()?;
     sides.import_refused_row()?;
     sides.import_large_rows()?;
     cluster.finish()
@@ -92,7 +93,8 @@ fn every_type_and_a_large_table_arrive_from_cassandra() -> Result<()> {
 
 impl Sides {
     fn options(&self, keyspace: &str, mode: &str) -> String {
-        format!("--from {} --keyspace {keyspace} --conflict {mode}", self.cassandra.address())
+        let from = self.cassandra.address();
+        format!("--from {from} --keyspace {keyspace} --conflict {mode} --guess-ttl")
     }
 
     fn ensure_same(&mut self, select: &str) -> Result<usize> {
@@ -137,6 +139,32 @@ impl Sides {
         }
         if mode == "lww" {
             self.ensure_same(WRITE_TIMES)?;
+        }
+        self.target.run("DROP KEYSPACE kinds")
+    }
+
+    /// Cassandra does not show that the first row is permanent, or how long the second one lives.
+    fn choose_lifetimes(&mut self) -> Result<()> {
+        for statement in [
+            "CREATE TABLE kinds.leases (k int PRIMARY KEY, v int)",
+            "INSERT INTO kinds.leases (k) VALUES (1)",
+            "UPDATE kinds.leases USING TTL 90000 SET v = 1 WHERE k = 1",
+            "CREATE TABLE kinds.seen (k int PRIMARY KEY) WITH default_time_to_live = 90000",
+            "INSERT INTO kinds.seen (k) VALUES (1)",
+        ] {
+            self.source.run(statement)?;
+        }
+        for table in ["kinds.leases", "kinds.seen"] {
+            let options = format!("--from {} --table {table}", self.cassandra.address());
+            let said = self.importer.exit_with(1, &options)?.stderr;
+            ensure_says(&said, &format!("{table}: k = 1: the source does not report how long"))?;
+            let expiring = format!("SELECT count(*), count(expiry()) FROM {table}");
+            assert_eq!(self.target.rows(&expiring)?.shown()?, ["0 | 0"]);
+            for (choice, counts) in [("--guess-ttl", "1 | 1"), ("--keep-rows", "1 | 0")] {
+                ensure_says(&said, choice)?;
+                self.importer.succeed(&format!("{options} {choice}"))?;
+                assert_eq!(self.target.rows(&expiring)?.shown()?, [counts], "{table} {choice}");
+            }
         }
         self.target.run("DROP KEYSPACE kinds")
     }

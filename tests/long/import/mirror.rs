@@ -97,6 +97,7 @@ impl Sides {
                 let into = format!("{table}_{mode}");
                 let mut options =
                     format!("{} --table {table} --into {into} --conflict {mode}", self.from);
+                options += " --guess-ttl";
                 if round > 0 {
                     ensure!(self.ensure_same(table, &into).is_err(), "{into} is still equal");
                     options += " --mirror";

@@ -1,5 +1,7 @@
 //! Imports from Starling: between conflict modes, and beside an application's writes.
 
+use std::time::Duration;
+
 use anyhow::Result;
 use harness::{Cluster, threads};
 
@@ -24,20 +26,34 @@ fn siblings_are_kept_only_by_a_siblings_table() -> Result<()> {
     }
     for mode in ["merge", "lww"] {
         let options = format!("--table app.t --into app.{mode} --conflict {mode}");
-        ensure_says(&importer.succeed(&options)?, "1 row had siblings")?;
+        let refusal = "k = 1 AND c = 1: not imported: its 3 siblings differ";
+        ensure_says(&importer.exit_with(1, &options)?.stderr, refusal)?;
+        ensure_says(&importer.exit_with(1, &format!("{options} --mirror"))?.stdout, refusal)?;
+        assert_eq!(client.rows(&format!("SELECT * FROM app.{mode}"))?.cells.len(), 0);
         let plan = importer.exit_with(0, &format!("{options} --dry-run"))?.stdout;
-        ensure_says(&plan, "only the newest sibling of a row is copied")?;
+        ensure_says(&plan, "rows whose siblings differ need --siblings newest")?;
+        let newest = format!("{options} --siblings newest");
+        ensure_says(&importer.succeed(&newest)?, "1 row had siblings")?;
+        importer.succeed(&format!("{newest} --verify"))?;
         let dropped = [" (static columns): k = 1", ": k = 1 AND c = 1"].map(|key| {
             format!("app.{mode}{key}: 3 siblings in the source, of which the target keeps one")
         });
         assert_eq!(importer.differences(&options)?, dropped);
-        ensure_says(&importer.exit_with(1, &format!("{options} --mirror"))?.stdout, &dropped[1])?;
         let select = format!("SELECT v, s, (ttl(v) + 100) / 1000 FROM app.{mode}");
         assert_eq!(client.rows(&select)?.shown()?, ["newer | newer | 90"]);
     }
     client.run("UPDATE app.merge SET v = 'newer' WHERE k = 1 AND c = 1")?;
     let differences = importer.differences("--table app.lww --into app.merge")?;
     assert_eq!(differences, ["app.merge: k = 1 AND c = 1: the TTL of v differs"]);
+
+    // Equal siblings are one row, which lives as long as the last of them.
+    for statement in ["TRUNCATE app.t", older, &format!("{older} USING TTL 90000")] {
+        client.run(statement)?;
+    }
+    for step in ["", "--verify"] {
+        importer.succeed(&format!("--table app.t --into app.equal --conflict merge {step}"))?;
+    }
+    assert_eq!(client.rows("SELECT v, ttl(v) FROM app.equal")?.shown()?, ["older | null"]);
     cluster.finish()
 }
 
@@ -104,68 +120,53 @@ fn a_map_with_many_ttls_fits_a_merge_table() -> Result<()> {
 }
 
 #[test]
-fn a_row_without_a_known_ttl_expires_only_on_request() -> Result<()> {
-    let cluster = Cluster::builder("import-ttl").nodes(1).with_test_clock().start()?;
-    let table =
-        "CREATE TABLE app.t (k int PRIMARY KEY) WITH conflict = 'lww' AND default_time_to_live = 5";
-    cluster.define_app(1, &[table, "INSERT INTO app.t (k) VALUES (1) USING TTL 0"])?;
-    let (importer, mut client) =
-        (Importer::new(cluster.addresses()[0])?, cluster.nodes()[0].client()?);
-    for mode in MODES {
-        for (more, rows) in [("", 1), ("--guess-ttl", 0)] {
-            let into = format!("app.{mode}{rows}");
-            importer.succeed(&format!("--table app.t --into {into} --conflict {mode} {more}"))?;
-            cluster.advance_clocks(std::time::Duration::from_secs(7))?;
-            assert_eq!(client.rows(&format!("SELECT k FROM {into}"))?.cells.len(), rows, "{into}");
-        }
-    }
-    cluster.finish()
-}
-
-#[test]
-fn the_ttl_of_a_value_ends_an_existing_row_only_on_request() -> Result<()> {
-    // The options of the imports that follow the TTL, and the rows that outlive it.
-    const CASES: [(&str, &[&str], &[&str]); 4] = [
-        ("again", &[""], &["1 | null"]),
-        ("mirrored", &["--mirror"], &["1 | null"]),
-        ("guessed", &["", "--guess-ttl"], &[]),
-        ("kept", &["--guess-ttl", "--keep-rows"], &["1 | null", "2 | null"]),
+fn a_row_lives_as_long_as_in_the_source() -> Result<()> {
+    // The options of the second import, and the rows that are left after 1 000 and 3 000 seconds.
+    const CASES: [(&str, &str, [&str; 2]); 4] = [
+        ("again", "", ["1 3 4 6", "1 4"]),
+        ("mirrored", "--mirror", ["1 3 4 6", "1 4"]),
+        ("guessed", "--guess-ttl", ["1 3 4 6", "1 4"]),
+        ("kept", "--keep-rows", ["1 2 3 4 5 6"; 2]),
     ];
     let cluster = Cluster::builder("import-markers").nodes(1).with_test_clock().start()?;
-    let table = "CREATE TABLE app.t (k int PRIMARY KEY, v int) WITH conflict = 'lww'";
-    cluster.define_app(1, &[table, "INSERT INTO app.t (k) VALUES (1)"])?;
+    let table = "CREATE TABLE app.t (k int PRIMARY KEY, v int) WITH conflict = 'lww' \
+                 AND default_time_to_live = 900";
+    cluster.define_app(1, &[table])?;
     let importer = Importer::new(cluster.addresses()[0])?;
     let mut client = cluster.nodes()[0].client()?;
+    // The node's clock then differs from the command's.
+    cluster.advance_clocks(Duration::from_secs(1_000))?;
+    for (k, ttl) in [(1, 0), (3, 2_000), (4, 0), (5, 900), (6, 900)] {
+        client.run(&format!("INSERT INTO app.t (k) VALUES ({k}) USING TTL {ttl}"))?;
+    }
     let cases = || MODES.into_iter().flat_map(|mode| CASES.map(|case| (mode, case)));
     for (mode, (name, ..)) in cases() {
         importer.succeed(&format!("--table app.t --into app.{mode}_{name} --conflict {mode}"))?;
     }
-    client.run("UPDATE app.t USING TTL 900 SET v = 1 WHERE k IN (1, 2)")?;
+    client.run("UPDATE app.t SET v = 1 WHERE k IN (1, 2, 3)")?;
+    client.run("INSERT INTO app.t (k) VALUES (6) USING TTL 2000")?;
+    let renewed = "app.lww_again: k = 6: the expiry of the row differs".to_owned();
+    assert!(importer.differences("--table app.t --into app.lww_again")?.contains(&renewed));
     let dry_run = |options: &str| {
         let command = format!("--table app.t --dry-run --into {options}");
         importer.exit_with(0, &command).map(|ran| ran.stdout)
     };
-    ensure_says(&dry_run("app.fresh")?, "rows:\n  a new row expires with its values")?;
-    ensure_says(&dry_run("app.fresh --guess-ttl")?, "even a permanent row expires")?;
-    ensure_says(&dry_run("app.fresh --keep-rows")?, "Depending on the rows:\n  none")?;
+    ensure_says(&dry_run("app.fresh")?, "Depending on the rows:\n  none")?;
     ensure_says(&dry_run("app.merge_again")?, "app.merge_again: the import undoes the writes")?;
     ensure_says(&dry_run("app.lww_again")?, "app.lww_again: the import overwrites older values")?;
-    ensure_says(&importer.succeed("--table app.t --into app.fresh")?, "with --keep-rows")?;
     // Each import begins with a pause, so they run at once.
-    threads::each(cases(), |(mode, (name, imports, _))| {
+    threads::each(cases(), |(mode, (name, more, _))| {
         let table = format!("{mode}_{name}");
-        let options = format!("--table app.t --into app.{table} --state-file {table}");
-        for more in imports {
-            let said = importer.succeed(&format!("{options} {more}"))?;
-            ensure_says(&said, "2 rows had values with a TTL")?;
-        }
+        let options = format!("--table app.t --into app.{table} --state-file {table} {more}");
+        importer.succeed(&options)?;
         importer.succeed(&format!("{options} --verify")).map(drop)
     })?;
-    cluster.advance_clocks(std::time::Duration::from_secs(1_000))?;
-    for (mode, (name, _, rows)) in cases() {
-        let select = format!("SELECT k, v FROM app.{mode}_{name}");
-        assert_eq!(client.rows(&select)?.shown()?, rows, "{select}");
+    for (step, seconds) in [1_000, 2_000].into_iter().enumerate() {
+        cluster.advance_clocks(Duration::from_secs(seconds))?;
+        for (mode, (name, _, keys)) in cases() {
+            let select = format!("SELECT k FROM app.{mode}_{name}");
+            assert_eq!(client.rows(&select)?.sorted()?.join(" "), keys[step], "{select}");
+        }
     }
-    assert_eq!(client.rows("SELECT k FROM app.fresh")?.cells.len(), 0);
     cluster.finish()
 }
