@@ -152,11 +152,13 @@ impl Input {
     ) -> Result<Option<(usize, Vec<Field>)>, CopyError> {
         loop {
             match layout.scan(&self.buffer[self.at..], self.source.is_end()) {
-                Found::Blank { len } => self.skip(len),
-                Found::Record { len, fields } => {
-                    let is_end = self.source.is_standard() && self.ahead(len).trim_ascii() == END;
-                    return Ok((!is_end).then_some((len, fields)));
+                Found::Blank { len } | Found::Record { len, .. }
+                    if self.source.is_standard() && self.ahead(len).trim_ascii() == END =>
+                {
+                    return Ok(None);
                 }
+                Found::Blank { len } => self.skip(len),
+                Found::Record { len, fields } => return Ok(Some((len, fields))),
                 Found::Incomplete if self.source.is_end() => {
                     return self.check_end(&self.source).map(|()| None);
                 }
