@@ -22,7 +22,7 @@
 
 mod sql;
 
-use super::dialect::{Dialect, Style, is_formula};
+use super::dialect::{Dialect, FORMULA_SIGNS, Style, is_formula};
 
 /// The maximum number of fields in a record. The rest of a longer record becomes one more field,
 /// because an empty field takes 32 times its size in memory.
@@ -36,6 +36,7 @@ pub(super) struct Field {
     pub(super) is_quoted: bool,
     /// Whether an escape was resolved, which distinguishes the text `\\N` from the marker `\N`.
     has_escape: bool,
+    has_escaped_quote: bool,
     /// Whether the first delimiter or line break in its quotes was escaped, as in an export.
     has_mark: bool,
     /// Whether it begins with an escape character that escapes nothing.
@@ -128,6 +129,7 @@ impl Dialect {
                     && self.style == Style::Starling
                     && !field.bytes.iter().rev().any(|byte| self.ends_field(*byte));
                 field.has_mark |= is_mark;
+                field.has_escaped_quote |= escaped == self.quote;
                 field.mark_irregular_if(!is_usual && !is_mark);
                 field.has_escape = true;
                 at = Self::push(&mut field, escaped, at);
@@ -138,6 +140,8 @@ impl Dialect {
             {
                 field.has_prefix = true;
                 at = Self::push(&mut field, byte, at);
+            } else if at == At::Quoted && self.is_inner_guard(byte, next, &field) {
+                // The escape is dropped.
             } else if at == At::Quoted {
                 field.mark_irregular_if(self.is_escape(byte, at));
                 field.bytes.push(byte);
@@ -179,6 +183,16 @@ impl Dialect {
     fn is_escape(&self, byte: u8, at: At) -> bool {
         let has_escapes = at == At::Quoted || self.style != Style::Dsbulk;
         byte == self.escape && self.escape != self.quote && has_escapes
+    }
+
+    /// Whether `byte` is the escape before a formula that follows an escaped quote and a delimiter.
+    /// A spreadsheet takes that quote for the closing one, and would begin a new cell here.
+    fn is_inner_guard(&self, byte: u8, next: Option<u8>, field: &Field) -> bool {
+        self.is_escape(byte, At::Quoted)
+            && self.style == Style::Starling
+            && field.has_escaped_quote
+            && field.bytes.last().is_some_and(|last| self.ends_field(*last))
+            && next.is_some_and(|next| FORMULA_SIGNS.contains(&char::from(next)))
     }
 
     /// Whether `byte` is the delimiter or a line break.
@@ -249,34 +263,41 @@ impl Dialect {
         if self.style.is_sql() {
             return self.put_sql(text, out);
         }
-        let is_guarded = self.is_guarded(text);
+        let bytes = text.as_bytes();
+        let is_guarded = self.is_guarded(bytes);
         if !is_guarded && !self.needs_quotes(text) {
-            return out.extend_from_slice(text.as_bytes());
+            return out.extend_from_slice(bytes);
         }
         out.push(self.quote);
         if is_guarded {
             out.push(self.escape);
         }
-        let bytes = text.as_bytes();
         let mut needs_mark = self.style == Style::Starling
             && bytes.contains(&self.escape)
             && !bytes.contains(&self.quote);
-        for &byte in bytes {
-            let is_mark = self.ends_field(byte) && std::mem::take(&mut needs_mark);
-            if is_mark || byte == self.escape || byte == self.quote {
-                out.push(self.escape);
+        let mut is_after_quote = false;
+        for cell in bytes.split_inclusive(|byte| self.ends_field(*byte)) {
+            if is_after_quote && self.is_guarded(cell) {
+                out.push(self.escape); // See `is_inner_guard`.
             }
-            out.push(byte);
+            for &byte in cell {
+                let is_mark = self.ends_field(byte) && std::mem::take(&mut needs_mark);
+                if is_mark || byte == self.escape || byte == self.quote {
+                    out.push(self.escape);
+                }
+                is_after_quote |= byte == self.quote;
+                out.push(byte);
+            }
         }
         out.push(self.quote);
     }
 
     /// Whether a text gets a leading escape, so that a spreadsheet does not run it.
-    fn is_guarded(&self, text: &str) -> bool {
-        is_formula(text.as_bytes())
+    fn is_guarded(&self, text: &[u8]) -> bool {
+        is_formula(text)
             && self.style == Style::Starling
             && self.escape != self.quote
-            && !self.is_escaped(text.as_bytes()[0])
+            && !self.is_escaped(text[0])
     }
 
     /// Whether a field needs quotes: it is empty, equals the null marker, or has a special
@@ -367,6 +388,8 @@ mod tests {
             assert_eq!(written(text), format!("\"\\{text}\""));
             assert_eq!(fields(&written(text)), [quoted(text)]);
         }
+        assert_eq!(written("a,=1\",=2,-3"), r#""a,=1\",\=2,-3""#);
+        assert_eq!(fields(r#""a,=1\",\=2,-3""#), [quoted("a,=1\",=2,-3")]);
         for text in ["-5", "-Infinity", "+1 (555) 0100", "@ada", "a=f(x)!"] {
             assert_eq!(written(text), text);
         }
@@ -415,7 +438,7 @@ mod tests {
         #[test]
         fn written_records_round_trip(
             dialect in (dialects(), any::<bool>()).prop_map(|(it, trims)| Dialect { trims, ..it }),
-            texts in prop::collection::vec(prop::option::of("[a ,;|\t\"'\\\\^\r\n.NUL=(!-]{0,6}"), 1..5),
+            texts in prop::collection::vec(prop::option::of("[a ,;|\t\"'\\\\^\r\n.NUL=(!-]{0,8}"), 1..5),
         ) {
             let mut out = Vec::new();
             for (place, text) in texts.iter().enumerate() {

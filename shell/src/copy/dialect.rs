@@ -17,7 +17,7 @@ use std::borrow::Cow;
 use super::escapes;
 
 /// The first characters that make a spreadsheet evaluate a cell as a formula.
-const FORMULA_SIGNS: [char; 4] = ['=', '+', '-', '@'];
+pub(super) const FORMULA_SIGNS: [char; 4] = ['=', '+', '-', '@'];
 
 /// How PostgreSQL and MySQL write null.
 pub(super) const SQL_NULL: &str = "\\N";
