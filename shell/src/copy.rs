@@ -46,6 +46,7 @@ mod ledger;
 mod locks;
 mod lookup;
 mod options;
+mod prompt;
 mod record;
 mod records;
 mod repeats;
@@ -82,6 +83,8 @@ pub(crate) struct Copier<'a> {
     pub(crate) session: &'a Session,
     /// Whether the shell is reading its statements from standard input.
     pub(crate) input_is_taken: bool,
+    /// Whether the command was typed at a prompt.
+    pub(crate) asks: bool,
 }
 
 impl CopyCommand {
@@ -122,6 +125,8 @@ impl Copier<'_> {
         if copy.way == Direction::From && copy.file.is_none() && self.input_is_taken {
             return Err(CopyError::InputTaken);
         }
+        let options = Options { asks: self.asks, ..copy.options.clone() };
+        let copy = &CopyCommand { options, ..copy.clone() };
         let retries = Retries::new(copy.options.attempts_max);
         let table = describe(self.session, &copy.table, retries).await?;
         // The versions of a row can have different keys in a view.

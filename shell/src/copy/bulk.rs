@@ -19,25 +19,20 @@ mod row_write;
 mod tally;
 
 use std::fmt::Display;
-use std::io::{self, Write as _};
-use std::time::Duration;
+use std::io;
 
 use bytes::Bytes;
 use driver::{ExecuteError, Session};
-use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use sql::{Bulk, Function, Qualified, Tone};
 
-use super::CopyError;
 use super::options::ATTEMPTS;
-use crate::common::print::{count_of_rows, harmless_lines};
+use super::{CopyError, prompt};
+use crate::common::print::count_of_rows;
 use crate::common::retry::Retries;
 use crate::common::table::Table;
 use query::{Match, Query};
 
 const RETRIES: Retries = Retries::new(ATTEMPTS);
-
-/// How often the confirmation polls the terminal. A blocking read would ignore Ctrl-C.
-const ANSWER_POLL: Duration = Duration::from_millis(20);
 
 /// Executes bulk statements.
 #[derive(Clone, Copy)]
@@ -122,29 +117,9 @@ impl BulkRunner<'_> {
         if rows == 0 {
             return Err(BulkError::NoRows);
         }
-        let question = question(&count_of_rows(rows));
-        // Other input repeats the question, so that pasted statements cannot run without this one.
-        loop {
-            write!(io::stderr(), "{} [y/N] ", harmless_lines(&question))?;
-            match read_line().await?.trim().to_lowercase().as_str() {
-                "y" | "yes" => return Ok(Some(rows)),
-                "" | "n" | "no" => return Err(BulkError::Declined),
-                _ => {}
-            }
-        }
+        let is_confirmed = prompt::ask(&question(&count_of_rows(rows))).await?;
+        if is_confirmed { Ok(Some(rows)) } else { Err(BulkError::Declined) }
     }
-}
-
-/// Reads a line from the terminal.
-async fn read_line() -> io::Result<String> {
-    let stdin = io::stdin();
-    let mut input = [PollFd::new(&stdin, PollFlags::IN)];
-    while poll(&mut input, Some(&Timespec::default())).is_ok_and(|ready| ready == 0) {
-        tokio::time::sleep(ANSWER_POLL).await;
-    }
-    let mut line = String::new();
-    stdin.read_line(&mut line)?;
-    Ok(line)
 }
 
 /// Whether an expression calls a function that has another result in the next run.

@@ -23,9 +23,7 @@ impl Table {
     /// Maps a header field to a column name, tolerating differences in case and whitespace.
     pub(super) fn meant(&self, name: &str) -> String {
         let name = name.trim();
-        let plain =
-            |name: &str| name.split_whitespace().collect::<Vec<_>>().join("_").to_lowercase();
-        let mut like = self.columns.iter().filter(|it| plain(&it.name) == plain(name));
+        let mut like = self.columns.iter().filter(|it| is_same_name(&it.name, name));
         match (like.next(), like.next()) {
             (Some(only), None) => only.name.clone(),
             _ => name.to_owned(),
@@ -35,6 +33,18 @@ impl Table {
     fn no_column(&self, name: &str) -> CopyError {
         CopyError::NoColumn { column: name.to_owned(), table: self.shown() }
     }
+}
+
+/// Whether two names differ at most in case, and in spaces instead of underscores.
+pub(super) fn is_same_name(one: &str, other: &str) -> bool {
+    fn plain(name: &str) -> impl Iterator<Item = char> {
+        let words = name.split_whitespace().flat_map(|word| "_".chars().chain(word.chars()));
+        words.flat_map(char::to_lowercase)
+    }
+    // An export compares each of its fields, and most differ in the first byte.
+    let first = |name: &str| name.bytes().next().filter(u8::is_ascii_graphic);
+    let differ = first(one).zip(first(other)).is_some_and(|(a, b)| !a.eq_ignore_ascii_case(&b));
+    !differ && plain(one).eq(plain(other))
 }
 
 #[cfg(test)]

@@ -41,6 +41,8 @@ pub(super) struct Field {
     has_mark: bool,
     /// Whether it begins with an escape character that escapes nothing.
     has_prefix: bool,
+    /// Whether the dialect expects a space before the field, and the file has none.
+    pub(super) lacks_space: bool,
     pub(super) form: FieldForm,
 }
 
@@ -151,6 +153,11 @@ impl Dialect {
                 } else {
                     field.bytes.push(byte);
                 }
+                if self.is_spaced {
+                    let is_text = |next| next != byte && !matches!(next, b' ' | b'\n' | b'\r');
+                    field.lacks_space = next.is_some_and(is_text);
+                    place += usize::from(next == Some(b' '));
+                }
                 at = At::Start;
             } else if byte == b'\r' && next.is_none() && !is_end {
                 return Scan::Incomplete; // A line feed may follow.
@@ -258,6 +265,7 @@ impl Dialect {
     pub(super) fn put(&self, field: Option<&str>, is_first: bool, out: &mut Vec<u8>) {
         if !is_first {
             out.push(self.delimiter);
+            out.extend(self.is_spaced.then_some(b' '));
         }
         let Some(text) = field else { return out.extend_from_slice(self.null.as_bytes()) };
         if self.style.is_sql() {

@@ -42,6 +42,8 @@ pub(super) struct Dialect {
     pub(super) has_quotes: Option<bool>,
     /// Whether a CR before a line feed is part of the line end. MySQL does not escape it in text.
     pub(super) ends_at_crlf: bool,
+    /// Whether each delimiter is followed by a space that is not data. No option sets this.
+    pub(super) is_spaced: bool,
 }
 
 /// A value of the DIALECT option.
@@ -127,6 +129,7 @@ impl Default for Dialect {
             trims: false,
             has_quotes: None,
             ends_at_crlf: true,
+            is_spaced: false,
         }
     }
 }

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use driver::{BindError, ExecuteError};
 
+use super::header::HeaderError;
 use super::record::RecordError;
 use super::repeats::CHOICES;
 use crate::common::print::count_of_rows;
@@ -52,14 +53,10 @@ pub(crate) enum CopyError {
     CountersReplaced { table: String },
     #[error("SIBLINGS = true needs a file with a column context()")]
     NoContexts,
-    #[error("{file} has no header")]
-    NoHeader { file: String },
-    /// The file seems to use a different delimiter from the configured one.
-    #[error(
-        "the header has only one column, {header}: if its fields are separated by {found:?}, use \
-         WITH DELIMITER = '{found}'"
-    )]
-    Delimiter { header: String, found: char },
+    #[error("{file}, line {line}: {why}")]
+    Header { file: String, line: u64, why: HeaderError },
+    #[error("the file was not imported: list its columns after the table's name, in its order")]
+    OrderDeclined,
     #[error(
         "{file}: {error}{}",
         if *has_mark { "" } else { ", or name its encoding, as in WITH ENCODING = 'cp1252'" }
@@ -67,11 +64,6 @@ pub(crate) enum CopyError {
     Encoding { file: String, error: InvalidText, has_mark: bool },
     #[error("{file} does not end with the ] of its JSON array: it may be truncated")]
     OpenArray { file: String },
-    #[error(
-        "the first line has '{column}', which is not a column of {table}: expected names from \
-         {columns}; use SKIPROWS to skip lines above the header, or SKIPCOLS to skip columns"
-    )]
-    Header { column: String, table: String, columns: String },
     #[error("{file} is {format}")]
     Binary { file: String, format: &'static str },
     /// Several dialects fit the file, and they read it differently.

@@ -87,6 +87,7 @@ pub(super) async fn import_all(
         one.options.error_file = Some(with_suffix(&error_file, &format!(".{}", mark.done)));
         let imported = import(&lookup, &one, table, mark.next_us, mark.was_empty).await?;
         mark.was_empty |= imported.was_empty;
+        one.options.asks = false; // One answer holds for the whole list.
         match imported.summary(table) {
             Ok(summary) => note(&summary),
             Err(error @ CopyError::SomeFailed { failed, .. }) => {

@@ -70,7 +70,7 @@ async fn encodings_delimiters_and_ends_of_lines_make_no_difference() {
         for end in ["\n", "\r\n", "\r"] {
             let text = file(delimiter, end);
             let marked = format!("\u{feff}{text}");
-            let with = format!(" AND DELIMITER = '{delimiter}'");
+            let with = String::new();
             let as_cp1252 = format!("{with} AND ENCODING = 'cp1252'");
             let as_utf16 = format!("{with} AND ENCODING = 'utf16'");
             for (form, bytes, with) in [
@@ -107,15 +107,14 @@ async fn spreadsheet_artifacts_are_ignored() {
 }
 
 #[tokio::test]
-async fn lines_above_the_header_are_skipped_on_request() {
+async fn lines_above_the_header_are_skipped() {
     let plain = file(',', "\n");
     for above in ["Prices of 2020\n", "Prices,,,,\n,,,,\n", "# one\n# two\n"] {
         let text = format!("{above}{plain}");
         assert_eq!(rows(text.as_bytes(), " AND SKIPROWS = 2").await, Ok(right()), "{above:?}");
     }
     let text = format!("Prices\nof\n2020\n{plain}");
-    let error = rows(text.as_bytes(), " AND SKIPROWS = 2").await.unwrap_err();
-    assert!(error.starts_with("the first line has 'Prices'"), "{error}");
+    assert_eq!(rows(text.as_bytes(), "").await, Ok(right()));
     let remarks = plain.replace(",active\n", ",active,Remarks\n").replace("rue\n", "rue,x\n");
     let remarks = remarks.replace("False\n", "False,\n");
     assert_eq!(rows(remarks.as_bytes(), " AND SKIPCOLS = 'remarks'").await, Ok(right()));
@@ -136,9 +135,9 @@ async fn undetectable_formats_are_reported_with_their_cause() {
     let latin = encoding_rs::WINDOWS_1252.encode(&plain).0.into_owned();
     for (bytes, with, cause) in [
         (latin, "", "line 2 is not valid UTF-8: save the file as UTF-8, or name its encoding"),
-        (file(';', "\n").into_bytes(), "", "use WITH DELIMITER = ';'"),
+        (file(':', "\n").into_bytes(), "", "set DELIMITER"),
         (
-            format!("Prices of 2020\n{plain}").into_bytes(),
+            ("Prices of 2020\n".repeat(20) + &plain).into_bytes(),
             "",
             "'Prices of 2020', which is not a column",
         ),
@@ -152,7 +151,7 @@ async fn undetectable_formats_are_reported_with_their_cause() {
         (
             plain.replace(",active", ",").into_bytes(),
             "",
-            "field 5 has a value, but the header has no name",
+            "field 5 has a value, but its column has no name",
         ),
         (b"\xff\xfei\0d\0\n".to_vec(), "", "is not valid UTF-16LE"),
     ] {

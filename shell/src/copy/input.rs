@@ -127,13 +127,14 @@ impl Input {
         Ok(())
     }
 
-    /// Reads a header line, which does not count as a row.
-    pub(super) async fn header(&mut self, layout: &Layout) -> Result<Record, CopyError> {
-        let header = self.next(layout).await?;
-        let mut header = header.ok_or(CopyError::NoHeader { file: self.name() })?;
-        self.spot.rows -= 1;
-        header.end.rows -= 1;
-        Ok(header)
+    /// Whether all of the input has been buffered.
+    pub(super) fn is_end(&self) -> bool {
+        self.source.is_end()
+    }
+
+    /// Whether this line ends the data on standard input.
+    pub(super) fn ends_data(&self, line: &[u8]) -> bool {
+        self.source.is_standard() && line.trim_ascii() == END
     }
 
     /// The next record, `None` after the last one.
@@ -153,7 +154,7 @@ impl Input {
         loop {
             match layout.scan(&self.buffer[self.at..], self.source.is_end()) {
                 Found::Blank { len } | Found::Record { len, .. }
-                    if self.source.is_standard() && self.ahead(len).trim_ascii() == END =>
+                    if self.ends_data(self.ahead(len)) =>
                 {
                     return Ok(None);
                 }
@@ -211,7 +212,7 @@ impl Input {
 
     /// Reads more of an incomplete record. A pipe delivers small chunks, so a long record is
     /// doubled before it is scanned again, unless the input pauses.
-    async fn extend(&mut self) -> Result<(), CopyError> {
+    pub(super) async fn extend(&mut self) -> Result<(), CopyError> {
         let scanned = self.buffer.len() - self.at;
         self.fill().await?;
         let wanted = if scanned > CHUNK { RECORD_BYTES_MAX.min(2 * scanned) } else { 0 };

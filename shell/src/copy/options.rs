@@ -97,6 +97,8 @@ pub(super) struct Options {
     pub(super) expiry_rule: ExpiryRule,
     /// Whether the rows come from `INSERT … SELECT` instead of a file.
     pub(super) is_of_query: bool,
+    /// Whether the user typed the command at a prompt, and so can answer a question.
+    pub(super) asks: bool,
     /// The names and values of the options that the command has.
     pub(super) given: Vec<(String, String)>,
 }
@@ -306,6 +308,7 @@ impl Options {
             ttl: None,
             expiry_rule: ExpiryRule::Written,
             is_of_query: false,
+            asks: false,
             given: Vec::new(),
         }
     }

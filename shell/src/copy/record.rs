@@ -5,6 +5,7 @@
 
 mod document;
 mod object;
+mod shape;
 
 use bytes::Bytes;
 use types::{CqlType, Value, ValueError};
@@ -36,7 +37,7 @@ enum Slot {
     Context,
     /// A column that is not imported.
     Skipped(String),
-    /// An unnamed column, caused by a trailing delimiter.
+    /// An unnamed column that must be empty, as after a trailing delimiter.
     Unnamed,
 }
 
@@ -54,6 +55,8 @@ pub(super) struct Layout {
     /// The columns of the table, in the order of the file.
     pub(super) columns: Vec<Column>,
     context_kind: CqlType,
+    /// The text of the header, if its repeats are skipped.
+    header: Option<Vec<u8>>,
 }
 
 /// Why a record is not a valid row.
@@ -63,10 +66,7 @@ pub(super) enum RecordError {
     Count { wanted: usize, found: usize },
     #[error("more than {FIELDS_MAX} fields instead of {wanted}")]
     TooManyFields { wanted: usize },
-    #[error(
-        "field {place} has a value, but the header has no name for it: SKIPCOLS = '' skips unnamed \
-         columns, such as the index of pandas"
-    )]
+    #[error("field {place} has a value, but its column has no name: SKIPCOLS = '' skips it")]
     Unnamed { place: usize },
     #[error("the file ends inside this record: a quote is not closed")]
     Open,
@@ -138,6 +138,7 @@ impl Layout {
             skipped_keys: options.skip_columns.clone(),
             columns,
             context_kind: CqlType::Blob,
+            header: None,
         }
     }
 
@@ -158,9 +159,11 @@ impl Layout {
         };
         for name in names {
             let is_own = [CONTEXT, REASON].contains(&&**name);
-            layout.slots.push(if name.is_empty() && !is_skipped(name) {
+            // pandas and R write their index as an unnamed first column.
+            let is_index = name.is_empty() && layout.slots.is_empty();
+            layout.slots.push(if name.is_empty() && !is_index && !is_skipped(name) {
                 Slot::Unnamed
-            } else if is_skipped(name) || name == REASON {
+            } else if is_index || is_skipped(name) || name == REASON {
                 Slot::Skipped(name.clone())
             } else if is_own && options.siblings {
                 Slot::Context
@@ -273,7 +276,9 @@ impl Layout {
     }
 
     fn put_fields(&self, row: &[Option<&Bytes>], out: &mut Vec<u8>) -> Result<(), RecordError> {
+        let mut key = self.key_name();
         for place in 0..self.slots.len() {
+            let start = out.len() + usize::from(place > 0);
             let Some(value) = self.value(row, place)? else {
                 self.dialect.put(None, place == 0, out);
                 continue;
@@ -285,6 +290,7 @@ impl Layout {
             } else {
                 self.put_text(&text, place == 0, out);
             }
+            key.take_if(|key| self.mark_as_row(key, &text, start, out));
         }
         self.put_end(out);
         Ok(())
@@ -312,6 +318,9 @@ impl Layout {
         match self.format {
             FileFormat::Csv => match self.dialect.scan(bytes, is_end) {
                 Scan::Record { fields, len } if self.is_blank(&fields) => Found::Blank { len },
+                Scan::Record { len, .. } if self.repeats_header(&bytes[..len]) => {
+                    Found::Blank { len }
+                }
                 Scan::Record { fields, len } => Found::Record { len, fields },
                 Scan::Incomplete => Found::Incomplete,
             },

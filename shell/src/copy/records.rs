@@ -3,6 +3,7 @@
 use super::CopyError;
 use super::detect::{Detected, Detector};
 use super::dialect::Style;
+use super::header::spaces;
 use super::input::{Input, Record};
 use super::options::{FileFormat, Options};
 use super::record::Layout;
@@ -55,7 +56,11 @@ impl Records {
         {
             self.adopt(detected);
         }
-        self.input.next(&self.layout).await
+        let record = self.input.next(&self.layout).await?;
+        if let Some(record) = &record {
+            spaces::check(&self.layout, record, &self.input)?;
+        }
+        Ok(record)
     }
 
     /// Returns the option that makes a MySQL error file read its quotes as this file did. Its few

@@ -38,8 +38,8 @@ async fn records_know_their_end_offset_and_can_be_resumed_from() {
     fs::write(&path, "a,b\n\n1,\"x\ny\"\r\n2,z").unwrap();
     let mut input = Input::of_file(&path).unwrap();
     assert_eq!(input.len(), Some(17));
-    let header = input.header(&layout()).await.unwrap();
-    assert_eq!(header.text, b"a,b\n");
+    input.peek(&layout()).await.unwrap();
+    input.skip("a,b\n".len());
     let records = all(&mut input).await;
     let spot = |rows, bytes, lines| FilePosition { rows, bytes, lines };
     assert_eq!(

@@ -1,0 +1,75 @@
+//! Decides whether the spaces after delimiters are data.
+//!
+//! They are not if every delimiter has one, as in a typed `a, b`. COPY TO quotes a text that begins
+//! with a space, so an export never has that form. A pipe is judged by its first lines, and stops
+//! at a line that contradicts them.
+
+use super::{HeaderError, refusal};
+use crate::copy::CopyError;
+use crate::copy::csv::Field;
+use crate::copy::input::{Input, Record, line_ends};
+use crate::copy::options::Options;
+use crate::copy::record::Layout;
+
+/// How many records are examined between checks for Ctrl-C.
+const YIELD_EVERY: u64 = 4_096;
+
+/// Whether the options leave the meaning of these spaces open.
+pub(super) fn is_open(options: &Options, delimiter: u8) -> bool {
+    !options.is_given("TRIM") && delimiter != b' ' && !options.dialect.null.starts_with(' ')
+}
+
+/// Makes the layout keep the spaces, unless every delimiter has one. The rest of a regular file is
+/// read only if that is so in its `first` lines.
+pub(super) async fn decide<'a>(
+    layout: &mut Layout,
+    first: impl Iterator<Item = &'a [Field]> + Clone,
+    input: &mut Input,
+) -> Result<(), CopyError> {
+    let has_value = |fields: &[Field]| fields.iter().skip(1).any(|it| *it != Field::default());
+    let mut first = first.filter(|fields| fields.len() == layout.width());
+    let mut is_spaced = layout.dialect().is_spaced
+        && first.clone().any(has_value)
+        && !first.any(|fields| lacks_space(layout, fields));
+    if is_spaced && input.len().is_some() {
+        is_spaced = is_rest_spaced(layout, input).await?;
+    }
+    *layout = layout.delimited(layout.dialect().delimiter, is_spaced);
+    Ok(())
+}
+
+/// Refuses a record that lacks a space which the layout expects.
+pub(in crate::copy) fn check(
+    layout: &Layout,
+    record: &Record,
+    input: &Input,
+) -> Result<(), CopyError> {
+    if layout.dialect().is_spaced && input.len().is_none() && lacks_space(layout, &record.fields) {
+        let line = record.end.lines + 1 - line_ends(&record.text);
+        return Err(refusal(input, line, HeaderError::Spaces));
+    }
+    Ok(())
+}
+
+/// A record with the wrong number of fields is no evidence, because it is not imported.
+fn lacks_space(layout: &Layout, fields: &[Field]) -> bool {
+    fields.len() == layout.width() && fields.iter().any(|field| field.lacks_space)
+}
+
+/// Examines the rest of a regular file, and returns to the current position.
+async fn is_rest_spaced(layout: &Layout, input: &mut Input) -> Result<bool, CopyError> {
+    let (start, mut is_spaced) = (input.spot(), true);
+    for count in 1_u64.. {
+        let Some((len, fields)) = input.peek(layout).await? else { break };
+        if lacks_space(layout, &fields) {
+            is_spaced = false;
+            break;
+        }
+        input.skip(len);
+        if count.is_multiple_of(YIELD_EVERY) {
+            tokio::task::yield_now().await;
+        }
+    }
+    input.go_to(start)?;
+    Ok(is_spaced)
+}
