@@ -6,6 +6,7 @@ mod cqlsh;
 mod documents;
 mod existing;
 mod files;
+mod headers;
 mod interrupted;
 mod modes;
 mod over;

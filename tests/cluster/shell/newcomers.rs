@@ -47,23 +47,23 @@ fn first_attempts_work_or_say_what_to_type() -> Result<()> {
 }
 
 #[test]
-fn an_import_warns_once_about_spaces_and_null_markers_unless_it_has_their_option() -> Result<()> {
+fn an_import_drops_typed_spaces_and_needs_an_option_for_null_markers() -> Result<()> {
     let cluster = Cluster::builder("padded-csv")
         .nodes(1)
         .start_app(&["CREATE TABLE app.t (k int PRIMARY KEY, v text) WITH conflict = 'lww'"])?;
     let (host, directory) = (cluster.addresses()[0].to_string(), place::scratch("padded-csv")?);
     let (file, mut client) = (directory.path().join("t.csv"), cluster.nodes()[0].client()?);
-    for (rows, option, warnings, values) in [
-        ("1, a\n2, b", "", 1, [" a", " b"]),
-        ("1,a\n2,b ", "", 1, ["a", "b "]),
-        (" 1 ,\" a\"\n2,b c", "", 0, [" a", "b c"]),
-        ("1, a\n2, b", "AND TRIM = false", 0, [" a", " b"]),
-        ("1, a \n2, \" b, c\" ", "AND TRIM = true", 0, ["a", " b, c"]),
+    for (rows, option, values) in [
+        ("1, a\n2, b", "", ["a", "b"]),
+        ("1,a\n2,b ", "", ["a", "b "]),
+        (" 1 ,\" a\"\n2,b c", "", [" a", "b c"]),
+        ("1, a\n2, b", "AND TRIM = false", [" a", " b"]),
+        ("1, a \n2, \" b, c\" ", "AND TRIM = true", ["a", " b, c"]),
     ] {
         fs::write(&file, format!("k, v\n{rows}\n"))?;
         let copy = format!("COPY app.t FROM '{}' WITH HEADER = true {option}", file.display());
         let said = starling(&["shell", &host, "-e", &copy])?.stderr;
-        assert_eq!(said.matches("TRIM = true").count(), warnings, "{said}");
+        ensure!(!said.contains("warning"), "{said}");
         assert_eq!(client.rows("SELECT v FROM app.t WHERE k IN (1, 2)")?.texts("v")?, values);
     }
     // PostgreSQL and MySQL write null as `\N`, and the text of these two characters as `\\N`.

@@ -98,8 +98,7 @@ fn a_list_of_files_is_imported_in_order_and_can_be_resumed() -> Result<()> {
     ensure!(rows == ["1 | second", "2 | first", "3 | third", "4 | mine"], "{rows:?}");
     ensure!(place.run(copy)?.contains("from 3 files"));
     ensure!(place.fail("COPY app.t FROM 'none*.csv'")?.contains("none*.csv: no file matches"));
-    let said = place.fail("COPY app.t FROM 'part1.csv'")?;
-    ensure!(said.contains("read as a row: use WITH HEADER = true"), "{said}");
+    ensure!(place.run("COPY app.t FROM 'part1.csv'")?.contains("1 row in"));
     place.finish()
 }
 

@@ -16,7 +16,8 @@ const YIELD_EVERY: u64 = 4_096;
 
 /// Whether the options leave the meaning of these spaces open.
 pub(super) fn is_open(options: &Options, delimiter: u8) -> bool {
-    !options.is_given("TRIM") && delimiter != b' ' && !options.dialect.null.starts_with(' ')
+    let has_other_spaces = delimiter == b' ' || options.dialect.null.starts_with(' ');
+    !options.is_given("TRIM") && !options.dialect.style.is_sql() && !has_other_spaces
 }
 
 /// Makes the layout keep the spaces, unless every delimiter has one. The rest of a regular file is
