@@ -21,7 +21,7 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
 use super::CopyError;
 use super::csv::{Field, FieldForm};
-use super::dialect::{Dialect, SQL_NULL, Style};
+use super::dialect::{SQL_NULL, Style};
 use super::input::Input;
 use super::options::Options;
 use super::record::{Layout, REASON};
@@ -194,7 +194,7 @@ impl Detector {
             let reading = candidate.reading(len, &fields);
             if self.is_export && candidate.style() == Style::Starling {
                 is_export = reading.fit == Fit::Regular
-                    && is_exported(candidate.layout.dialect(), &fields, input.ahead(len));
+                    && candidate.layout.is_exported(&fields, input.ahead(len));
             }
             let is_plain = reading.fit == Fit::Regular && !input.ahead(len).contains(&b'\\');
             readings.push(reading);
@@ -313,17 +313,6 @@ impl Candidate {
         }
         Reading { style: self.style(), len, fit, values: values.finish() }
     }
-}
-
-/// Whether COPY TO writes these fields as `text`.
-fn is_exported(dialect: &Dialect, fields: &[Field], text: &[u8]) -> bool {
-    let mut written = Vec::with_capacity(text.len());
-    for (place, field) in fields.iter().enumerate() {
-        let value = String::from_utf8_lossy(&field.bytes);
-        let is_null = field.is_marker(&dialect.null);
-        dialect.put((!is_null).then_some(&value), place == 0, &mut written);
-    }
-    written == text.strip_suffix(b"\n").unwrap_or(text)
 }
 
 fn digest(value: &impl std::hash::Hash) -> u64 {

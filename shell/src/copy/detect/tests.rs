@@ -65,10 +65,10 @@ async fn a_file_that_only_one_reading_fits_is_read_that_way() {
 
 #[tokio::test]
 async fn an_export_is_recognized() {
-    let file = "1,x\n2,\"\\\\\\\\a\"\n3,\"a\\\\n\\, b\"\n4,\"\\=1\"\n5,\"\\\\N\"\n";
+    let file = "1,x\n2,\"\\\\\\\\a\"\n3,\"a\\\\n\\, b\"\n4,\"\\=1\"\n5,\"\\\\N\"\n6,\"k\"\n";
     for is_pipe in [false, true] {
         let (texts, remarks) = read(file, is_pipe).await.unwrap();
-        assert_eq!(texts, ["x", "\\\\a", "a\\n, b", "=1", "\\N"]);
+        assert_eq!(texts, ["x", "\\\\a", "a\\n, b", "=1", "\\N", "k"]);
         assert_eq!(remarks, "");
     }
 }

@@ -90,6 +90,22 @@ impl Layout {
         is_name
     }
 
+    /// Whether COPY TO writes these fields as `line`.
+    pub(in crate::copy) fn is_exported(&self, fields: &[Field], line: &[u8]) -> bool {
+        let (mut written, mut key) = (Vec::with_capacity(line.len()), self.key_name());
+        for (place, field) in fields.iter().enumerate() {
+            if field.is_marker(&self.dialect.null) {
+                self.dialect.put(None, place == 0, &mut written);
+                continue;
+            }
+            let start = written.len() + usize::from(place > 0);
+            let text = String::from_utf8_lossy(&field.bytes);
+            self.dialect.put(Some(&text), place == 0, &mut written);
+            key.take_if(|key| self.mark_as_row(key, &text, start, &mut written));
+        }
+        written == line.strip_suffix(b"\n").unwrap_or(line)
+    }
+
     /// Whether a field has quotes although COPY TO would write its text without them.
     pub(in crate::copy) fn has_idle_quotes(&self, field: &Field) -> bool {
         let mut written = Vec::new();
