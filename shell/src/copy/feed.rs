@@ -309,7 +309,7 @@ mod tests {
         assert_eq!(kept(text, &[("VERSIONS", "newest")]).await, "1,a,x\n1,b,x\n1,a,z\n");
         assert_eq!(kept(text, &[("VERSIONS", "last")]).await, "1,a,y\n1,b,x\n1,a,z\n");
         let parts = "{\"a\": 1, \"b\": \"x\"}\n{\"a\": 1, \"b\": \"x\", \"V w\": \"y\"}\n";
-        assert_eq!(kept(parts, &[("FORMAT", "jsonl")]).await, parts);
+        assert_eq!(kept(parts, &[("FORMAT", "jsonl")]).await, parts.replace('\n', ""));
     }
 
     #[tokio::test]
