@@ -3,6 +3,7 @@
 use std::fs::File;
 
 use anyhow::{Result, ensure};
+use harness::prompt::{DRAWN, PROMPT, QUIET, leave, person};
 
 use super::Place;
 
@@ -42,5 +43,26 @@ fn typed_spaces_stay_out_of_the_rows_of_an_error_file_and_a_pipe() -> Result<()>
     let mut piped = place.shell("COPY app.t FROM STDIN")?;
     ensure!(!piped.stdin(File::open(place.path("piped.csv"))?).status()?.success());
     assert_eq!(place.rows(ALL)?, ["ann | Oslo", "bo | Rio"]);
+    place.finish()
+}
+
+#[test]
+fn a_prompt_shows_the_first_row_if_the_order_of_the_columns_is_in_doubt() -> Result<()> {
+    let table = "CREATE TABLE app.t (k int PRIMARY KEY, name text, city text)";
+    let place = Place::single("copy-order", &[table])?;
+    place.write("t.csv", "1,Oslo,ann\n")?;
+    let mut shell = person(&place.host, &place.path(""))?;
+    for (answer, rows) in [("n\n", &[][..]), ("y\n", &["ann | Oslo"])] {
+        shell.type_in(&format!("COPY app.t FROM '{}';", place.path("t.csv").display()))?;
+        shell.read_for(QUIET);
+        shell.type_in("\r")?;
+        let shown = shell.expect("[y/N] ")?;
+        ensure!(shown.contains("city: Oslo"), "{shown}");
+        shell.type_in(answer)?;
+        shell.expect(PROMPT)?;
+        shell.expect(DRAWN)?;
+        assert_eq!(place.rows(ALL)?, rows);
+    }
+    leave(shell)?;
     place.finish()
 }

@@ -27,10 +27,11 @@ pub(super) async fn decide<'a>(
     first: impl Iterator<Item = &'a [Field]> + Clone,
     input: &mut Input,
 ) -> Result<(), CopyError> {
-    let has_value = |fields: &[Field]| fields.iter().skip(1).any(|it| *it != Field::default());
+    let follows_space = |field: &Field| !field.lacks_space && *field != Field::default();
+    let has_space = |fields: &[Field]| fields.iter().skip(1).any(follows_space);
     let mut first = first.filter(|fields| fields.len() == layout.width());
     let mut is_spaced = layout.dialect().is_spaced
-        && first.clone().any(has_value)
+        && first.clone().any(has_space)
         && !first.any(|fields| lacks_space(layout, fields));
     if is_spaced && input.len().is_some() {
         is_spaced = is_rest_spaced(layout, input).await?;
@@ -52,9 +53,10 @@ pub(in crate::copy) fn check(
     Ok(())
 }
 
-/// A record with the wrong number of fields is no evidence, because it is not imported.
+/// A record with the wrong number of fields is no evidence, because it is not imported. Neither is
+/// a quoted field, because many programs need its quote right after the delimiter.
 fn lacks_space(layout: &Layout, fields: &[Field]) -> bool {
-    fields.len() == layout.width() && fields.iter().any(|field| field.lacks_space)
+    fields.len() == layout.width() && fields.iter().any(|it| it.lacks_space && !it.is_quoted)
 }
 
 /// Examines the rest of a regular file, and returns to the current position.

@@ -56,6 +56,7 @@ async fn ordinary_files_give_the_rows_of_a_clean_one() {
         (&any, "name,city,\nann,Oslo\nbo,Rio\n"),
         (&any, "name,city,,\nann,Oslo,,\nbo,Rio,,\n"),
         (&any, "name, \"city\"\nann, \"Oslo\"\nbo, Rio\n"),
+        (&any, "name, city\nann,\"Oslo\"\nbo, Rio\n"),
         (&[HEADED, LISTED], "Name\nCustomers, 2026;\n;\nname;city\nann;Oslo\nbo;Rio\n"),
         (&[LISTED], "Customer;Town\nann;Oslo\nbo;Rio\n"),
         (&[LISTED], ",Customer,Town\n0,ann,Oslo\n1,bo,Rio\n"),
