@@ -3,6 +3,7 @@ use proptest::test_runner::RngSeed;
 
 use super::*;
 use crate::common::table::example;
+use crate::copy::dialect::Dialect;
 use crate::copy::form::Direction;
 
 /// Reads records of a number and a text. Returns the texts and the remarks, or the error.
