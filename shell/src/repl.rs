@@ -369,7 +369,7 @@ impl<'a> Repl<'a> {
         let watched = async {
             loop {
                 tokio::time::sleep(every).await;
-                shell.run(statement).await?;
+                Box::pin(shell.run(statement)).await?;
             }
         };
         until_ctrl_c(self.runtime, watched)?;

@@ -30,6 +30,7 @@ pub(super) const FIELDS_MAX: usize = 1 << 16;
 
 /// One unescaped field.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(super) struct Field {
     pub(super) bytes: Vec<u8>,
     /// Whether the field was quoted, which distinguishes it from null.
