@@ -27,6 +27,7 @@ mod dump;
 mod encoding;
 mod error;
 mod escapes;
+mod evidence;
 mod expiry;
 mod export;
 mod failures;

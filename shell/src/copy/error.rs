@@ -81,6 +81,11 @@ pub(crate) enum CopyError {
          imported rows, and import them again WITH {advice}"
     )]
     Misread { file: String, line: u64, advice: String },
+    /// A value has two readings, and the other values of its column do not decide.
+    #[error("{file}: {why}")]
+    Spelling { file: String, why: String },
+    #[error("SPELLING: the file has no column {column} of a type that '{word}' applies to")]
+    NoSpelling { column: String, word: &'static str },
     #[error("{pattern}: no file matches{why}")]
     NoMatch { pattern: String, why: String },
     #[error("more than {max} files match: import them in parts")]

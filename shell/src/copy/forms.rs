@@ -143,11 +143,11 @@ async fn undetectable_formats_are_reported_with_their_cause() {
         ),
         (plain.replace(",True", ",Ja").into_bytes(), "", "active: 'Ja' is not a boolean"),
         (
-            plain.replace("1234.50", "\"1,234.50\"").into_bytes(),
+            plain.replace("1234.50", "\"1,23.50\"").into_bytes(),
             "",
-            "price: '1,234.50' is not a decimal",
+            "price: '1,23.50' is not a decimal",
         ),
-        (plain.replace("2020-12-31 ", "31/12/2020 ").into_bytes(), "", "is not a timestamp"),
+        (plain.replace("2020-12-31 ", "31/12/20 ").into_bytes(), "", "is not a timestamp"),
         (
             plain.replace(",active", ",").into_bytes(),
             "",

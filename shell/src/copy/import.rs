@@ -127,7 +127,7 @@ pub(super) async fn import(
         ));
     }
     let records = feed.records();
-    let error_options = options.again(records.detected) + records.quote_option(&options);
+    let error_options = options.again(records.detected) + records.quote_option(&options) + &records.layout.spelling().again();
     Ok(Imported { error_options, ..imported })
 }
 

@@ -210,6 +210,23 @@ impl Input {
         Ok(false)
     }
 
+    /// Whether any part of the rest of a regular file passes a test. The position does not change.
+    pub(super) async fn any_chunk(
+        &mut self,
+        mut test: impl FnMut(&[u8]) -> bool,
+    ) -> Result<bool, CopyError> {
+        let start = self.spot;
+        let mut is_found = test(self.ahead(usize::MAX));
+        while !is_found && !self.source.is_end() {
+            self.at = self.buffer.len();
+            self.fill().await?;
+            is_found = test(&self.buffer);
+            tokio::task::yield_now().await; // Lets Ctrl-C through.
+        }
+        self.go_to(start)?;
+        Ok(is_found)
+    }
+
     /// Reads more of an incomplete record. A pipe delivers small chunks, so a long record is
     /// doubled before it is scanned again, unless the input pauses.
     pub(super) async fn extend(&mut self) -> Result<(), CopyError> {

@@ -12,6 +12,7 @@ use super::dialect::{Dialect, Literals, SQL_NULL, Style};
 use super::encoding;
 use super::form::Direction;
 use super::spelling::Spelling;
+use super::value::TimeFormat;
 
 /// The file format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -142,12 +143,13 @@ const COMMON: [&str; 18] = [
     "REPORTFREQUENCY",
 ];
 const OF_TO: [&str; 5] = ["VERSIONS", "PAGESIZE", "PAGETIMEOUT", "BEGINTOKEN", "ENDTOKEN"];
-const OF_FROM: [&str; 17] = [
+const OF_FROM: [&str; 18] = [
     "REPLACE",
     "ADD",
     "VERSIONS",
     "TRIM",
     "COLLECTIONS",
+    "SPELLING",
     "CHUNKSIZE",
     "INGESTRATE",
     "MAXROWS",
@@ -233,6 +235,8 @@ impl Options {
         if options.dialect.style.is_sql() && !options.is_given("NULL") {
             SQL_NULL.clone_into(&mut options.dialect.null);
         }
+        options.spelling.has_points =
+            options.is_given("DIALECT") && options.dialect.style == Style::Starling;
         options.check(way, file)?;
         Ok(options)
     }
@@ -332,11 +336,14 @@ impl Options {
             "NULL" => given.value.clone_into(&mut self.dialect.null),
             "BOOLSTYLE" => self.dialect.booleans = given.booleans()?,
             "DATETIMEFORMAT" => {
-                if !self.spelling.set_times(given.value) {
-                    return Err(given.wanted("a format such as '%d.%m.%Y %H:%M%z'"));
-                }
+                let wanted = || given.wanted("a format such as '%d.%m.%Y %H:%M%z'");
+                self.spelling.times = Some(TimeFormat::new(given.value).ok_or_else(wanted)?);
             }
-            "DECIMALSEP" => self.spelling.decimal = given.separator()?.filter(|it| *it != '.'),
+            "SPELLING" => {
+                let wanted = || given.wanted("a list such as 'born: dmy, price: comma'");
+                self.spelling.set_conventions(given.value).ok_or_else(wanted)?;
+            }
+            "DECIMALSEP" => self.spelling.decimal = given.separator()?,
             "THOUSANDSSEP" => self.spelling.thousands = given.separator()?,
             "ENCODING" => self.encoding = given.encoding()?,
             "MAXATTEMPTS" => self.attempts_max = given.number("a positive number")?,

@@ -3,6 +3,7 @@
 //! Besides table columns, a file may have two extra columns: the causal context shared by all
 //! versions of a row and, in an error file, the reason why the row failed.
 
+mod cells;
 mod document;
 mod object;
 mod shape;
@@ -413,7 +414,7 @@ impl Layout {
             let wrong = |source| RecordError::Field { column: self.name(place), source };
             let text = self.dialect.unwrapped(&text);
             let text = text.ok_or_else(|| RecordError::Escape { column: self.name(place) })?;
-            let value = self.spelling.read(kind, &text, &self.dialect).map_err(wrong)?;
+            let value = self.slot_reader(slot).read(kind, &text).map_err(wrong)?;
             self.take(slot, &value, to)?;
         }
         Ok(())

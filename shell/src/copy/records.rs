@@ -3,6 +3,7 @@
 use super::CopyError;
 use super::detect::{Detected, Detector};
 use super::dialect::Style;
+use super::evidence::Evidence;
 use super::header::spaces;
 use super::input::{Input, Record};
 use super::options::{FileFormat, Options};
@@ -20,16 +21,30 @@ pub(super) struct Records {
     /// The detector of a pipe, and the layout without a detected dialect.
     pipe: Option<(Detector, Layout)>,
     has_remarked: bool,
+    evidence: Evidence,
 }
 
 impl Records {
-    /// Detects the dialect of a regular file, unless the options name one.
+    /// Detects the dialect of a regular file and the conventions of its columns.
     pub(super) async fn new(
         input: Input,
         layout: Layout,
         options: &Options,
     ) -> Result<Self, CopyError> {
-        let mut records = Self { input, layout, detected: None, pipe: None, has_remarked: false };
+        let mut records = Self::in_dialect(input, layout, options).await?;
+        records.evidence.gather(&mut records.input, &mut records.layout).await?;
+        Ok(records)
+    }
+
+    /// Detects the dialect of a regular file, unless the options name one.
+    async fn in_dialect(
+        input: Input,
+        layout: Layout,
+        options: &Options,
+    ) -> Result<Self, CopyError> {
+        let evidence = Evidence::new(&input, &layout, options)?;
+        let mut records =
+            Self { input, layout, detected: None, pipe: None, has_remarked: false, evidence };
         if records.layout.dialect().style == Style::Mysql {
             records.input.peek(&records.layout).await?; // Waits for the first record of a pipe.
             let (start, texts) = (records.input.ahead(usize::MAX), records.layout.texts());
@@ -56,11 +71,10 @@ impl Records {
         {
             self.adopt(detected);
         }
-        let record = self.input.next(&self.layout).await?;
-        if let Some(record) = &record {
-            spaces::check(&self.layout, record, &self.input)?;
-        }
-        Ok(record)
+        let Some(record) = self.input.next(&self.layout).await? else { return Ok(None) };
+        spaces::check(&self.layout, &record, &self.input)?;
+        self.evidence.follow(&record, &self.input, &mut self.layout)?;
+        Ok(Some(record))
     }
 
     /// Returns the option that makes a MySQL error file read its quotes as this file did. Its few

@@ -32,6 +32,7 @@ fn every_option_that_is_known_can_be_set() {
                 "ESCAPE" => "^",
                 "BOOLSTYLE" => "yes, no",
                 "ENCODING" => "UTF-8",
+                "SPELLING" => "born: dmy",
                 "DATETIMEFORMAT" => "%d.%m.%Y",
                 "DECIMALSEP" | "THOUSANDSSEP" => ",",
                 _ => "7",

@@ -1,11 +1,13 @@
 //! Converts between table rows and JSON objects.
 
+use std::borrow::Cow;
+
 use bytes::Bytes;
+use serde_json::value::RawValue;
 use serde_json::{Map, Value as Json};
-use types::Value;
 
 use super::{CONTEXT, Decoded, Layout, MAY_HAVE_COUNTED, REASON, RecordError, Slot};
-use crate::copy::jsonl;
+use crate::copy::jsonl::{self, Members};
 use crate::copy::value::VALUES_MAX;
 
 impl Layout {
@@ -17,7 +19,8 @@ impl Layout {
         let mut object = Map::new();
         for (place, name) in self.names().enumerate() {
             let value = self.value(row, place)?;
-            object.insert(name.to_owned(), value.as_ref().map_or(Json::Null, Value::to_json));
+            let json = value.map(|value| self.spelling.json(&value, &self.dialect));
+            object.insert(name.to_owned(), json.unwrap_or_default());
         }
         jsonl::put(object, out);
         Ok(())
@@ -25,17 +28,23 @@ impl Layout {
 
     pub(super) fn decode_object(&self, text: &[u8], to: &mut Decoded) -> Result<(), RecordError> {
         let object = parse_object(text)?;
-        to.was_refused = object.contains_key(REASON);
-        let reason = object.get(REASON).and_then(Json::as_str);
+        let reason = object.iter().find(|(name, _)| name == REASON);
+        to.was_refused = reason.is_some();
+        let reason = reason.and_then(|(_, json)| jsonl::string(json));
         to.may_have_counted = reason.is_some_and(|it| it.starts_with(MAY_HAVE_COUNTED));
         to.unset = (0..self.columns.len()).collect();
         for (name, json) in &object {
-            let Some(slot) = self.slot_of_key(name, object.keys())? else { continue };
+            let Some(slot) = self.slot_of_key(name, keys(&object))? else { continue };
+            if matches!(slot, Slot::Column(place) if !to.unset.contains(place)) {
+                return Err(RecordError::KeyTwice { column: name.to_string() });
+            }
             to.unset.retain(|place| *slot != Slot::Column(*place));
-            let wrong = |source| RecordError::Json { column: name.clone(), source };
+            let wrong = |source| RecordError::Json { column: name.to_string(), source };
             let value = match slot {
                 Slot::Skipped(_) | Slot::Unnamed => None,
-                slot => jsonl::read(self.kind(slot), json, &self.dialect).map_err(wrong)?,
+                slot => {
+                    jsonl::read(self.kind(slot), json, self.slot_reader(slot)).map_err(wrong)?
+                }
             };
             if let Some(value) = value {
                 self.take(slot, &value, to)?;
@@ -45,10 +54,10 @@ impl Layout {
     }
 
     /// Returns the slot that one of an object's keys means, or `None` if the key is skipped.
-    fn slot_of_key<'a>(
+    pub(super) fn slot_of_key<'a>(
         &self,
         key: &str,
-        keys: impl Iterator<Item = &'a String>,
+        keys: impl Iterator<Item = &'a str>,
     ) -> Result<Option<&Slot>, RecordError> {
         if let Some(place) = self.names().position(|name| name == key) {
             return Ok(Some(&self.slots[place]));
@@ -68,6 +77,10 @@ impl Layout {
     }
 }
 
+pub(super) fn keys<'a>(object: &'a [(Cow<'_, str>, &RawValue)]) -> impl Iterator<Item = &'a str> {
+    object.iter().map(|(name, _)| &**name)
+}
+
 /// Whether two names differ only in case, or in spaces for underscores.
 fn is_alike(one: &str, other: &str) -> bool {
     fn plain(name: &str) -> impl Iterator<Item = char> {
@@ -77,20 +90,25 @@ fn is_alike(one: &str, other: &str) -> bool {
     plain(one).eq(plain(other))
 }
 
-/// Writes a record and the reason why it failed.
+/// Writes a record, with the text of its values, and the reason why it failed.
 pub(super) fn put_refused(text: &[u8], reason: &str, out: &mut Vec<u8>) {
-    let mut object = parse_object(text).unwrap_or_else(|_| {
-        let text = String::from_utf8_lossy(text).into_owned();
-        Map::from_iter([("line()".to_owned(), Json::String(text))])
-    });
-    object.insert(REASON.to_owned(), Json::String(reason.to_owned()));
-    jsonl::put(object, out);
+    let member = |name: &str, json: &dyn std::fmt::Display| format!("{}:{json},", Json::from(name));
+    let members = match parse_object(text) {
+        Ok(members) => {
+            let kept = members.iter().filter(|(name, _)| name != REASON);
+            // A line break in JSON is never part of a value.
+            kept.map(|(name, json)| member(name, json).replace(['\r', '\n'], "")).collect()
+        }
+        Err(_) => member("line()", &Json::from(String::from_utf8_lossy(text))),
+    };
+    out.extend_from_slice(format!("{{{members}\"{REASON}\":{}}}\n", Json::from(reason)).as_bytes());
 }
 
 /// Parses a JSON line, unless its values would take too much memory.
-pub(super) fn parse_object(text: &[u8]) -> Result<Map<String, Json>, RecordError> {
+pub(super) fn parse_object(text: &[u8]) -> Result<Vec<(Cow<'_, str>, &RawValue)>, RecordError> {
     if text.len() > VALUES_MAX / 16 && jsonl::count_values(text) > VALUES_MAX {
         return Err(RecordError::TooManyValues);
     }
-    serde_json::from_slice(text).map_err(|why| RecordError::NoObject { why: why.to_string() })
+    let object = serde_json::from_slice(text).map(|Members(members)| members);
+    object.map_err(|why| RecordError::NoObject { why: why.to_string() })
 }

@@ -188,7 +188,7 @@ fn a_record_with_too_many_fields_or_values_is_refused() {
     assert_eq!(decoded(&layout(&[]), &commas).unwrap_err(), "more than 65536 fields instead of 3");
     let objects = "{},".repeat(VALUES_MAX / 16);
     let nested = format!("{{\"w\": [{objects}{{}}]}}");
-    assert_eq!(parse_object(nested.as_bytes()), Err(RecordError::TooManyValues));
+    assert_eq!(parse_object(nested.as_bytes()).err(), Some(RecordError::TooManyValues));
     let quoted = format!("{{\"w\": \"\\\"{objects}\"}}");
     assert!(parse_object(quoted.as_bytes()).is_ok(), "the content of a string does not count");
 }

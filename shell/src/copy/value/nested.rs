@@ -7,21 +7,22 @@
 //! CQL      {town: 'O''ak', tags: {1, 2}, at: (1, null)}
 //! JSON     {"town": "O'ak", "tags": [1, 2], "at": [1, null]}
 //! Python   {'town': "O'ak", 'tags': {1, 2}, 'at': (1, None)}
+//! SQL      {1,2} is an array of PostgreSQL, and {a=1} a map of DuckDB
 //! ```
 //!
 //! The languages conflict only on backslashes inside single quotes; see [`Literals`].
 
 use types::{CqlType, UserType, Value};
 
-use super::{FieldError, VALUES_MAX, scalar};
-use crate::copy::dialect::{Dialect, Literals, Style};
+use super::{FieldError, Reader, VALUES_MAX};
+use crate::copy::dialect::{Literals, Style};
 use crate::copy::escapes::{self, OF_JSON_OR_PYTHON, OF_PYTHON};
 
 const NULLS: [&str; 3] = ["null", "None", "NULL"];
 
 /// Parses a whole field.
-pub(super) fn read(kind: &CqlType, text: &str, dialect: &Dialect) -> Result<Value, FieldError> {
-    Parser { text, at: 0, values: 0, dialect }.whole(kind)
+pub(super) fn read(kind: &CqlType, text: &str, reader: Reader<'_>) -> Result<Value, FieldError> {
+    Parser { text, at: 0, values: 0, in_array: false, reader }.whole(kind)
 }
 
 struct Parser<'a> {
@@ -30,7 +31,9 @@ struct Parser<'a> {
     at: usize,
     /// The number of values so far, including omitted fields.
     values: usize,
-    dialect: &'a Dialect,
+    /// Whether a list has begun with a brace, as an array of PostgreSQL does.
+    in_array: bool,
+    reader: Reader<'a>,
 }
 
 impl<'a> Parser<'a> {
@@ -54,7 +57,7 @@ impl<'a> Parser<'a> {
         }
         // The keys of a JSON object are strings, whatever their type.
         let text = self.string(kind)?;
-        let mut inner = Parser { text: &text, at: 0, values: self.values, dialect: self.dialect };
+        let mut inner = Parser { text: &text, at: 0, ..*self };
         let value = inner.whole(kind);
         self.values = inner.values;
         value
@@ -69,7 +72,8 @@ impl<'a> Parser<'a> {
         })?;
         match kind {
             CqlType::List(of) | CqlType::Vector(of, _) => {
-                Ok(Value::List(self.elements(kind, of, "[(")?))
+                self.in_array |= self.rest().trim_start().starts_with('{');
+                Ok(Value::List(self.elements(kind, of, "[({")?))
             }
             CqlType::Set(_) if self.takes("set()") => Ok(Value::Set(Vec::new())),
             CqlType::Set(of) => Ok(Value::Set(self.elements(kind, of, "{[")?)),
@@ -128,8 +132,8 @@ impl<'a> Parser<'a> {
     fn pairs(&mut self, kind: &CqlType, key: &CqlType, of: &CqlType) -> Result<Value, FieldError> {
         let mut pairs = Vec::new();
         self.items(kind, "{", |parser, ends| {
-            let first = parser.value(key, &[':'])?;
-            if !parser.takes(":") {
+            let first = parser.value(key, &[':', '='])?;
+            if !parser.takes(":") && !parser.takes("=") {
                 return Err(parser.wanted(kind, "a colon"));
             }
             pairs.push((first, parser.value(of, ends)?));
@@ -171,7 +175,8 @@ impl<'a> Parser<'a> {
             rest.strip_prefix(*word).is_some_and(|after| after.trim_start().starts_with(ends))
         };
         // A marker such as 0 is a value here, as COPY TO writes it.
-        let marker = Some(&*self.dialect.null).filter(|_| self.dialect.style == Style::Cqlsh);
+        let marker =
+            Some(&*self.reader.dialect.null).filter(|_| self.reader.dialect.style == Style::Cqlsh);
         let Some(word) = NULLS.into_iter().chain([""]).chain(marker).find(is_next) else {
             return self.value(kind, ends).map(Some);
         };
@@ -182,10 +187,15 @@ impl<'a> Parser<'a> {
     /// A constant with or without quotes.
     fn constant(&mut self, kind: &CqlType, ends: &[char]) -> Result<Value, FieldError> {
         let rest = self.rest();
-        if rest.starts_with(['\'', '"']) {
+        let is_postgresql = self.reader.dialect.style == Style::Postgresql;
+        if rest.starts_with('\'') && self.in_array && !is_postgresql {
+            // The quotes would be part of the text in an array, but not in a set of CQL or Python.
+            return Err(self.wanted(kind, "a list in [ ], or a string in double quotes"));
+        }
+        if rest.starts_with('"') || (rest.starts_with('\'') && !is_postgresql) {
             let text = self.string(kind)?;
             let is_empty = kind.is_empty_value(text.as_bytes());
-            return if is_empty { Ok(Value::EMPTY) } else { scalar(kind, &text, self.dialect) };
+            return if is_empty { Ok(Value::EMPTY) } else { self.reader.scalar(kind, &text) };
         }
         // cqlsh writes times without quotes. As a map key, a time ends at a colon and a space.
         let has_colons = matches!(kind, CqlType::Time | CqlType::Timestamp | CqlType::Inet);
@@ -199,7 +209,8 @@ impl<'a> Parser<'a> {
             None => rest.char_indices().find(is_end).map_or(rest.len(), |(len, _)| len),
         };
         let text = rest[..len].trim_end();
-        if NULLS.contains(&text) {
+        let is_array = self.in_array || is_postgresql;
+        if NULLS.contains(&text) && !(is_array && text == "None") {
             return Err(self.wanted(kind, "a value instead of null"));
         }
         // Text may lack quotes, unless it looks like code, such as `u'a'` or `np.str_('a')`.
@@ -207,11 +218,11 @@ impl<'a> Parser<'a> {
         let is_code = ["u'", "b'"].iter().any(|prefix| text.starts_with(prefix))
             || text.contains("('")
             || text.contains(['"', '[', '{']);
-        if is_text && (text.is_empty() || is_code) {
+        if is_text && (text.is_empty() || (is_code && !is_array) || text.starts_with('{')) {
             return Err(self.wanted(kind, "a string in quotes"));
         }
         self.at += len;
-        scalar(kind, text, self.dialect)
+        self.reader.scalar(kind, text)
     }
 
     /// Parses a string in single or double quotes.
@@ -219,7 +230,7 @@ impl<'a> Parser<'a> {
         let rest = self.rest();
         let owned = |(text, len): (std::borrow::Cow<'_, str>, usize)| (text.into_owned(), len);
         let python = || escapes::string(rest, OF_PYTHON).map(owned);
-        let parsed = match (rest.starts_with('"'), self.dialect.literals()) {
+        let parsed = match (rest.starts_with('"'), self.reader.dialect.literals()) {
             (true, _) => escapes::string(rest, OF_JSON_OR_PYTHON).map(owned),
             (false, Some(Literals::Cql)) => cql_string(rest),
             (false, Some(Literals::Python)) => python(),

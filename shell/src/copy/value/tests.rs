@@ -3,6 +3,10 @@ use proptest::prelude::*;
 use super::*;
 use crate::copy::dialect::Literals;
 
+fn read(kind: &CqlType, text: &str, dialect: &Dialect) -> Result<Value, FieldError> {
+    Reader::new(dialect, &Spelling::default()).read(kind, text)
+}
+
 fn read_as(kind: &str, text: &str) -> Result<String, String> {
     read_in(&Dialect::default(), kind, text)
 }
@@ -94,7 +98,11 @@ fn a_backslash_in_single_quotes_needs_a_known_language() {
 fn wrong_fields_say_where_they_are_wrong() {
     for (kind, text, error) in [
         ("int", "x", "'x' is not an int"),
-        ("boolean", "maybe", "'maybe' is not a boolean"),
+        (
+            "boolean",
+            "maybe",
+            "'maybe' is not a boolean; BOOLSTYLE sets the words for true and false",
+        ),
         ("list<int>", "1", "list<int>: expected [ at character 1"),
         ("list<int>", "[1 2]", "'1 2' is not an int"),
         ("list<text>", "['a' 'b']", "list<text>: expected a comma at character 6"),
@@ -103,10 +111,14 @@ fn wrong_fields_say_where_they_are_wrong() {
         ("tuple<int>", "(1, 2)", "tuple<int>: expected ) at character 5"),
         ("list<text>", "[None]", "text: expected a value instead of null at character 2"),
         ("list<text>", "[np.str_('a')]", "text: expected a string in quotes at character 2"),
-        ("list<int>", "{1}", "list<int>: expected [ at character 1"),
+        (
+            "list<text>",
+            "{'a'}",
+            "text: expected a list in [ ], or a string in double quotes at character 2",
+        ),
         ("place", "{zip: 1}", "place: expected the name of a field and a colon at character 2"),
-        ("int", "5.5", "'5.5' is not an int"),
-        ("int", "5.000", "'5.000' is not an int"),
+        ("int", "5.5", "'5.5' is not an int; DECIMALSEP and THOUSANDSSEP set the number format"),
+        ("int", "5,000", "'5,000' is ambiguous: set DECIMALSEP and THOUSANDSSEP"),
         ("tinyint", "300.0", "300 is out of the range of tinyint"),
         (
             "bigint",
@@ -114,7 +126,11 @@ fn wrong_fields_say_where_they_are_wrong() {
             "'9007199254740992.0' was written as a float and may have lost digits: export it as an \
              integer",
         ),
-        ("blob", "AP8=", "'AP8=' is not a blob"),
+        (
+            "blob",
+            "AP8=",
+            "'AP8=' is not a blob; write 0x00ff, or use DIALECT = 'dsbulk' for base64, or SPELLING",
+        ),
         ("set<int>", "{1} ", "ok"),
         ("set<int>", "{1}}", "set<int>: expected the end at character 4"),
     ] {
@@ -137,7 +153,7 @@ proptest! {
     #[test]
     fn parsing_never_panics(
         (kind, _) in strategy::typed(),
-        text in "[\\[\\]{}(),:'\"\\\\ 0-9ab☃]{0,20}",
+        text in "[\\[\\]{}(),:'\"\\\\ 0-9abx./+\\-☃]{0,20}",
     ) {
         let _ = read(&kind, &text, &Dialect::default());
     }

@@ -1,0 +1,65 @@
+//! Connects the columns of a layout to the parser of values.
+
+use super::{Layout, Slot, object};
+use crate::copy::input::Record;
+use crate::copy::jsonl;
+use crate::copy::options::FileFormat;
+use crate::copy::spelling::{Convention, Spelling};
+use crate::copy::value::Reader;
+
+impl Layout {
+    /// Returns the parser of a table column.
+    pub(in crate::copy) fn reader(&self, place: usize) -> Reader<'_> {
+        self.slot_reader(&Slot::Column(place))
+    }
+
+    pub(super) fn slot_reader(&self, slot: &Slot) -> Reader<'_> {
+        let convention = match slot {
+            Slot::Column(place) => self.spelling.convention(&self.columns[*place].name),
+            _ => None,
+        };
+        let is_json = self.format != FileFormat::Csv;
+        Reader { convention, is_json, ..Reader::new(&self.dialect, &self.spelling) }
+    }
+
+    pub(in crate::copy) fn spelling(&self) -> &Spelling {
+        &self.spelling
+    }
+
+    /// Gives a table column a convention, unless it has one.
+    pub(in crate::copy) fn set_convention(&mut self, place: usize, convention: Convention) {
+        let name = &self.columns[place].name;
+        if self.spelling.convention(name).is_none() {
+            self.spelling.conventions.push((name.clone(), convention));
+        }
+    }
+
+    /// Visits the fields or the JSON strings of a record whose columns have conventions. A
+    /// malformed record has none, because its fields may be in the wrong columns.
+    pub(in crate::copy) fn visit_texts(&self, record: &Record, mut visit: impl FnMut(usize, &str)) {
+        let column = |slot: &Slot| match slot {
+            Slot::Column(place) => Convention::of(&self.columns[*place].kind).map(|_| *place),
+            _ => None,
+        };
+        if self.format != FileFormat::Csv {
+            let members = object::parse_object(&record.text).unwrap_or_default();
+            for (name, json) in &members {
+                let slot = self.slot_of_key(name, object::keys(&members)).ok().flatten();
+                if let Some(place) = slot.and_then(column)
+                    && let Some(text) = jsonl::string(json)
+                {
+                    visit(place, &text);
+                }
+            }
+        } else if record.fields.len() == self.slots.len() {
+            for (slot, field) in self.slots.iter().zip(&record.fields) {
+                if let Some(place) = column(slot)
+                    && !field.is_marker(&self.dialect.null)
+                    && let Ok(text) = str::from_utf8(&field.bytes)
+                {
+                    visit(place, text);
+                }
+            }
+        }
+    }
+}
