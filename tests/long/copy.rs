@@ -13,6 +13,7 @@ mod over;
 pub(crate) mod random;
 mod refused;
 mod round_trip;
+mod spellings;
 mod statics;
 mod types;
 

@@ -116,7 +116,7 @@ impl Evidence {
         if !self.rows.contains(&record.end.rows.saturating_sub(1)) {
             return;
         }
-        layout.visit_texts(record, |place, text| {
+        layout.visit_texts(&record.text, &record.fields, |place, text| {
             let findings = &mut self.columns[place];
             let reader = layout.reader(place);
             // A convention that no value needed was given by SPELLING.

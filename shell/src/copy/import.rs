@@ -127,7 +127,9 @@ pub(super) async fn import(
         ));
     }
     let records = feed.records();
-    let error_options = options.again(records.detected) + records.quote_option(&options) + &records.layout.spelling().again();
+    let error_options = options.again(records.detected)
+        + records.quote_option(&options)
+        + &records.layout.spelling().again();
     Ok(Imported { error_options, ..imported })
 }
 

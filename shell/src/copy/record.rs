@@ -395,6 +395,10 @@ impl Layout {
             }
             let kind = self.kind(slot);
             let is_marker = field.is_marker(&self.dialect.null);
+            if !is_marker && self.has_raw_bytes(slot) {
+                self.take(slot, &Value::Blob(field.bytes.into()), to)?;
+                continue;
+            }
             let not_utf8 = |_| RecordError::NotUtf8 { column: self.name(place) };
             let text = String::from_utf8(field.bytes).map_err(not_utf8)?;
             // Programs that quote every field write null as "". Read that as null for non-text

@@ -157,6 +157,7 @@ impl<'a> Reader<'a> {
             CqlType::Blob => blob::read(text, self),
             CqlType::Date | CqlType::Timestamp => time::read(kind, text, self),
             CqlType::Time => time::of_day(text),
+            CqlType::Duration => time::duration(text),
             kind if kind.is_number() && self.is_nested => number::plain(kind, text),
             kind if kind.is_number() => number::read(kind, text, self),
             kind => Ok(Value::parse(kind, text)?),

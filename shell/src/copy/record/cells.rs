@@ -1,7 +1,10 @@
 //! Connects the columns of a layout to the parser of values.
 
+use types::CqlType;
+
 use super::{Layout, Slot, object};
-use crate::copy::input::Record;
+use crate::copy::csv::Field;
+use crate::copy::dialect::Style;
 use crate::copy::jsonl;
 use crate::copy::options::FileFormat;
 use crate::copy::spelling::{Convention, Spelling};
@@ -22,6 +25,13 @@ impl Layout {
         Reader { convention, is_json, ..Reader::new(&self.dialect, &self.spelling) }
     }
 
+    /// Whether a field is a blob as MySQL writes it, without any encoding.
+    pub(super) fn has_raw_bytes(&self, slot: &Slot) -> bool {
+        self.dialect.style == Style::Mysql
+            && *self.kind(slot) == CqlType::Blob
+            && self.slot_reader(slot).convention.is_none()
+    }
+
     pub(in crate::copy) fn spelling(&self) -> &Spelling {
         &self.spelling
     }
@@ -36,13 +46,18 @@ impl Layout {
 
     /// Visits the fields or the JSON strings of a record whose columns have conventions. A
     /// malformed record has none, because its fields may be in the wrong columns.
-    pub(in crate::copy) fn visit_texts(&self, record: &Record, mut visit: impl FnMut(usize, &str)) {
+    pub(in crate::copy) fn visit_texts(
+        &self,
+        text: &[u8],
+        fields: &[Field],
+        mut visit: impl FnMut(usize, &str),
+    ) {
         let column = |slot: &Slot| match slot {
             Slot::Column(place) => Convention::of(&self.columns[*place].kind).map(|_| *place),
             _ => None,
         };
         if self.format != FileFormat::Csv {
-            let members = object::parse_object(&record.text).unwrap_or_default();
+            let members = object::parse_object(text).unwrap_or_default();
             for (name, json) in &members {
                 let slot = self.slot_of_key(name, object::keys(&members)).ok().flatten();
                 if let Some(place) = slot.and_then(column)
@@ -51,9 +66,10 @@ impl Layout {
                     visit(place, &text);
                 }
             }
-        } else if record.fields.len() == self.slots.len() {
-            for (slot, field) in self.slots.iter().zip(&record.fields) {
+        } else if fields.len() == self.slots.len() {
+            for (slot, field) in self.slots.iter().zip(fields) {
                 if let Some(place) = column(slot)
+                    && !self.has_raw_bytes(slot)
                     && !field.is_marker(&self.dialect.null)
                     && let Ok(text) = str::from_utf8(&field.bytes)
                 {

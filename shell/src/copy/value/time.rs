@@ -65,6 +65,11 @@ pub(super) fn of_day(text: &str) -> Result<Value, FieldError> {
     })
 }
 
+/// Parses a duration, which may be an interval of SQL or pandas: `1 year 2 mons 3 days 04:05:06`.
+pub(super) fn duration(text: &str) -> Result<Value, FieldError> {
+    Value::parse(&CqlType::Duration, text).or_else(|error| interval(text).ok_or(error.into()))
+}
+
 /// Returns what a date says about the order of day and month in its column.
 pub(super) fn clue(text: &str) -> Option<Clue> {
     let ([first, second, year], _) = date_parts(text)?;
@@ -130,6 +135,32 @@ fn spelled(kind: &CqlType, text: &str, convention: Convention) -> Option<Value> 
     }
     let is_midnight = time.bytes().all(|byte| matches!(byte, b'0' | b':' | b'.'));
     Value::parse(kind, &date).ok().filter(|_| is_midnight)
+}
+
+fn interval(text: &str) -> Option<Value> {
+    let sign = if text.starts_with('-') { "-" } else { "" };
+    let mut cql = sign.to_owned();
+    let mut words = text.split(' ');
+    while let Some(word) = words.next() {
+        // All parts of a duration have one sign.
+        let amount = word.strip_prefix(sign)?;
+        let part = if let Some((hours, rest)) = amount.split_once(':') {
+            let Ok(Value::Time(nanos)) = Value::parse(&CqlType::Time, &format!("0:{rest}")) else {
+                return None;
+            };
+            is_digits(hours).then(|| format!("{hours}h{nanos}ns"))?
+        } else {
+            let unit = match words.next()?.trim_end_matches('s') {
+                "year" => "y",
+                "mon" | "month" => "mo",
+                "day" => "d",
+                _ => return None,
+            };
+            is_digits(amount).then(|| format!("{amount}{unit}"))?
+        };
+        cql.push_str(&part);
+    }
+    Value::parse(&CqlType::Duration, &cql).ok()
 }
 
 /// Splits off the three numbers or words of a date, after the name of a weekday.
