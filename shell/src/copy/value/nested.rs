@@ -235,8 +235,11 @@ impl<'a> Parser<'a> {
             (false, Some(Literals::Cql)) => cql_string(rest),
             (false, Some(Literals::Python)) => python(),
             (false, None) => match python() {
-                Some((_, len)) if rest[..len].contains('\\') && ends_value(&rest[len..]) => {
-                    return Err(FieldError::DoubtfulString { at: self.character() });
+                Some((text, len)) if rest[..len].contains('\\') && ends_value(&rest[len..]) => {
+                    if cql_string(rest).is_some_and(|(_, len)| ends_value(&rest[len..])) {
+                        return Err(FieldError::DoubtfulString { at: self.character() });
+                    }
+                    Some((text, len))
                 }
                 _ => cql_string(rest),
             },

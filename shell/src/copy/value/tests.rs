@@ -89,6 +89,7 @@ fn a_backslash_in_single_quotes_needs_a_known_language() {
     assert_eq!(read(Style::Rfc4180, Some(Literals::Cql), text).unwrap(), text);
     assert_eq!(read(Style::Rfc4180, Some(Literals::Python), text).unwrap(), "['a\nb']");
     assert!(read(Style::Rfc4180, None, text).unwrap_err().contains("COLLECTIONS = 'python'"));
+    assert_eq!(read(Style::Rfc4180, None, r"['it\'s']").unwrap(), "['it''s']");
     for only_cql in [r"['C:\dir']", r"['a\', 'b']"] {
         assert_eq!(read(Style::Rfc4180, None, only_cql).unwrap(), only_cql);
     }
