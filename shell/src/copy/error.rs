@@ -86,6 +86,11 @@ pub(crate) enum CopyError {
     Spelling { file: String, why: String },
     #[error("SPELLING: the file has no column {column} of a type that '{word}' applies to")]
     NoSpelling { column: String, word: &'static str },
+    #[error(
+        "ENCODING would change the blobs of {column}: export them as HEX({column}), and add \
+         SPELLING = '{column}: hex'"
+    )]
+    DecodedBlob { column: String },
     #[error("{pattern}: no file matches{why}")]
     NoMatch { pattern: String, why: String },
     #[error("more than {max} files match: import them in parts")]

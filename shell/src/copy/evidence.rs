@@ -60,6 +60,9 @@ impl Evidence {
         options: &Options,
     ) -> Result<Self, CopyError> {
         check_given(options, &layout.columns)?;
+        if let Some(column) = layout.decoded_blob() {
+            return Err(CopyError::DecodedBlob { column: column.to_owned() });
+        }
         Ok(Self {
             columns: vec![Findings::default(); layout.columns.len()],
             signs: Signs::new(layout),

@@ -11,8 +11,10 @@
 use std::fmt::Write as _;
 
 use futures::stream::{FuturesUnordered, StreamExt as _};
+use types::CqlType;
 
 use super::CopyError;
+use super::dialect::Style;
 use super::feed::{Content, Feed, Line, Unit};
 use super::form::CopyCommand;
 use super::gather::{Batcher, Rows};
@@ -92,6 +94,12 @@ pub(super) async fn import(
         None => Input::standard()?,
     };
     let file_len = input.len();
+    if copy.options.encoding.is_none()
+        && copy.options.dialect.style == Style::Mysql
+        && table.columns.iter().any(|it| it.kind == CqlType::Blob)
+    {
+        input.expect_blobs();
+    }
     input.begin(copy.options.encoding).await?;
     if let Some(path) = &copy.file {
         copy.options.detect_format(path, input.ahead(usize::MAX));

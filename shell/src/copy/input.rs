@@ -76,6 +76,11 @@ impl Input {
         Ok(())
     }
 
+    /// Declares that an unread input has raw blobs, so only its other fields must be UTF-8.
+    pub(super) fn expect_blobs(&mut self) {
+        self.source.has_blobs = true;
+    }
+
     /// Declares that the input is JSON. If it is an array of objects, that must be closed.
     pub(super) fn expect_json(&mut self) {
         let signs = self.buffer.iter().filter(|byte| !byte.is_ascii_whitespace());

@@ -396,7 +396,8 @@ impl Layout {
             let kind = self.kind(slot);
             let is_marker = field.is_marker(&self.dialect.null);
             if !is_marker && self.has_raw_bytes(slot) {
-                self.take(slot, &Value::Blob(field.bytes.into()), to)?;
+                let wrong = |source| RecordError::Field { column: self.name(place), source };
+                self.take(slot, &self.slot_reader(slot).read_raw(field.bytes).map_err(wrong)?, to)?;
                 continue;
             }
             let not_utf8 = |_| RecordError::NotUtf8 { column: self.name(place) };

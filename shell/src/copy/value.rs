@@ -129,6 +129,17 @@ impl<'a> Reader<'a> {
         if kind.is_number() { number::plain(kind, text) } else { self.read(kind, text) }
     }
 
+    /// Reads a blob that has no encoding, unless it looks like one in hexadecimal digits.
+    pub(super) fn read_raw(self, bytes: Vec<u8>) -> Result<Value, FieldError> {
+        let digits = bytes.strip_prefix(b"0x").filter(|_| self.convention.is_none());
+        if digits.is_some_and(|digits| digits.iter().all(u8::is_ascii_hexdigit)) {
+            let text = excerpt(&String::from_utf8_lossy(&bytes));
+            let options = "SPELLING = 'column: hex', or 'column: escaped' if this text is the blob";
+            return Err(FieldError::TwoReadings { text, options });
+        }
+        Ok(Value::Blob(bytes.into()))
+    }
+
     /// Returns what a text says about the convention of its column, unless an option has decided.
     pub(super) fn clue(self, kind: &CqlType, text: &str) -> Option<Clue> {
         match kind {

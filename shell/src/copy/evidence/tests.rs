@@ -135,3 +135,14 @@ async fn a_pipe_stops_at_the_first_undecided_value() {
         assert!(found.0 == values && found.1.contains(remark), "{text}: {found:?}");
     }
 }
+
+#[tokio::test]
+async fn mysql_writes_blobs_without_an_encoding() {
+    let mysql = "DIALECT = 'mysql'";
+    assert_eq!(read("blob", "1\t\\0é\n2\t0x00\n", mysql, false).await.0, "0x00c3a9 failed");
+    let latin = format!("{mysql} AND ENCODING = 'cp1252'");
+    let (_, error) = read("blob", "1\t00FF\n", &latin, false).await;
+    assert!(error.contains("SPELLING = 'v: hex'"), "{error}");
+    let hex = format!("{latin} AND SPELLING = 'v: hex'");
+    assert_eq!(read("blob", "1\t00FF\n", &hex, false).await.0, "0x00ff");
+}

@@ -34,6 +34,8 @@ pub(super) struct Source {
     /// The encoding and the length of the byte order mark.
     mark: Option<(&'static Encoding, usize)>,
     decoder: TextDecoder,
+    /// Whether the bytes are passed on as they are, because some fields are not text.
+    pub(super) has_blobs: bool,
     /// The latest chunk, before and after decoding.
     chunk: (Vec<u8>, String),
     progress: Progress,
@@ -85,6 +87,7 @@ impl Source {
             named: None,
             mark: None,
             decoder: TextDecoder::new(None),
+            has_blobs: false,
             chunk: (Vec::new(), String::new()),
             progress: Progress::Unread,
             last_sign: None,
@@ -135,6 +138,7 @@ impl Source {
         let Some(file) = &self.regular else { return Ok(None) };
         let mut source = Self::of_regular(&self.path, Arc::clone(file))?;
         source.set_encoding(self.named);
+        source.has_blobs = self.has_blobs;
         Ok(Some(source))
     }
 
@@ -172,6 +176,10 @@ impl Source {
                 return Err(CopyError::Binary { file: self.name(), format });
             }
             self.mark = Encoding::for_bom(bytes);
+        }
+        if self.has_blobs && self.mark.is_none() {
+            self.progress = if is_last { Progress::Ended } else { Progress::Reading };
+            return Ok(&self.chunk.0);
         }
         if let Err(error) = self.decoder.decode(bytes, is_last, text) {
             self.progress = Progress::Invalid(error);

@@ -7,7 +7,7 @@ use crate::copy::csv::Field;
 use crate::copy::dialect::Style;
 use crate::copy::jsonl;
 use crate::copy::options::FileFormat;
-use crate::copy::spelling::{Convention, Spelling};
+use crate::copy::spelling::{Clue, Convention, Spelling};
 use crate::copy::value::Reader;
 
 impl Layout {
@@ -28,8 +28,28 @@ impl Layout {
     /// Whether a field is a blob as MySQL writes it, without any encoding.
     pub(super) fn has_raw_bytes(&self, slot: &Slot) -> bool {
         self.dialect.style == Style::Mysql
-            && *self.kind(slot) == CqlType::Blob
-            && self.slot_reader(slot).convention.is_none()
+            && matches!(slot, Slot::Column(place) if self.columns[*place].kind == CqlType::Blob)
+            && self.slot_reader(slot).convention != Some(Convention::Hex)
+    }
+
+    /// Returns a column whose raw bytes ENCODING has changed, if there is one.
+    pub(in crate::copy) fn decoded_blob(&self) -> Option<&str> {
+        let mut slots = self.names().zip(&self.slots).filter(|_| self.was_decoded);
+        slots.find(|(_, slot)| self.has_raw_bytes(slot)).map(|(name, _)| name)
+    }
+
+    /// Returns a layout that reads these fields in some way, even if they have two readings.
+    pub(super) fn assuming(&self, fields: &[Field]) -> Self {
+        let mut layout = self.clone();
+        self.visit_texts(&[], fields, |place, text| {
+            let kind = &self.columns[place].kind;
+            if self.reader(place).clue(kind, text) == Some(Clue::Open)
+                && let Some([first, _]) = Convention::of(kind)
+            {
+                layout.set_convention(place, first);
+            }
+        });
+        layout
     }
 
     pub(in crate::copy) fn spelling(&self) -> &Spelling {

@@ -36,7 +36,8 @@ impl Layout {
 
     /// Whether these fields are a valid row, apart from trailing delimiters.
     pub(in crate::copy) fn is_row(&self, fields: &[Field]) -> bool {
-        self.fitted(fields).is_some_and(|fields| self.decode(&[], fields.to_vec()).is_ok())
+        self.fitted(fields)
+            .is_some_and(|fields| self.assuming(fields).decode(&[], fields.to_vec()).is_ok())
     }
 
     /// Expects the trailing delimiters that all of these rows have. A single longer row among
