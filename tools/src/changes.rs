@@ -150,9 +150,7 @@ pub fn changes(args: &ChangesArgs) -> Exit {
     note(&harmless_lines(&message));
     let exit = error.exit();
     if args.position_file.is_some() && [DAMAGED, REFUSED].contains(&exit.code()) {
-        note(
-            "to start again, run the command with a new position file, an empty output and --snapshot",
-        );
+        note("to start again, use a new position file, an empty output and --snapshot");
     }
     exit
 }
