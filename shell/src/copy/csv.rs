@@ -447,7 +447,10 @@ mod tests {
         #[test]
         fn written_records_round_trip(
             dialect in (dialects(), any::<bool>()).prop_map(|(it, trims)| Dialect { trims, ..it }),
-            texts in prop::collection::vec(prop::option::of("[a ,;|\t\"'\\\\^\r\n.NUL=(!-]{0,8}"), 1..5),
+            texts in prop::collection::vec(
+                prop::option::of("[a ,;|\t\"'\\\\^\r\n.NUL=(!-]{0,8}"),
+                1..5,
+            ),
         ) {
             let mut out = Vec::new();
             for (place, text) in texts.iter().enumerate() {

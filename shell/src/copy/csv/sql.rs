@@ -1,7 +1,7 @@
 //! The text formats of PostgreSQL's `COPY` and of MySQL's `SELECT … INTO OUTFILE`.
 //!
-//! Both escape special characters with a backslash, and write null as `\N`. PostgreSQL writes a line
-//! feed as `\n`, and MySQL as a backslash and the line feed itself. Only MySQL may quote fields.
+//! Both escape special characters with a backslash, and write null as `\N`. PostgreSQL writes a
+//! line feed as `\n`, and MySQL as a backslash and the line feed itself. Only MySQL may quote fields.
 
 use super::{At, FIELDS_MAX, Field, FieldForm, Scan};
 use crate::copy::dialect::{Dialect, Style};

@@ -155,11 +155,14 @@ proptest! {
         match runtime.block_on(read(&file, is_pipe)) {
             // Other programs write the same bytes only for texts with such backslashes.
             Ok((read, _)) => {
-                let is_mimic = |text: &String| ["\\,", "\\\n", "\""].iter().any(|it| text.contains(it));
+                let is_mimic =
+                    |text: &String| ["\\,", "\\\n", "\""].iter().any(|it| text.contains(it));
                 let may_be_export = style != Style::Starling && texts.iter().any(is_mimic);
-                let as_export: Vec<_> = read.iter().map(|it| written(Style::Starling, it)).collect();
+                let as_export: Vec<_> =
+                    read.iter().map(|it| written(Style::Starling, it)).collect();
                 let is_export = texts.iter().map(|it| written(style, it)).eq(as_export);
-                prop_assert!(read == texts || (may_be_export && is_export), "{:?}: {:?}", file, read);
+                let is_excused = may_be_export && is_export;
+                prop_assert!(read == texts || is_excused, "{:?}: {:?}", file, read);
             }
             Err(error) => {
                 prop_assert!(style != Style::Starling && is_named(&error), "{:?}: {}", file, error);
