@@ -4,8 +4,8 @@
 //! and they all agree.
 //!
 //! A regular file is examined from its start before any row is written, so a resumed import decides
-//! alike. Its records are only parsed for this if a [quick search](signs) finds a reason. A pipe can
-//! be read only once, so there each value is judged by the records up to it.
+//! alike. Its records are only parsed for this if a [quick search](signs) finds a reason. A pipe
+//! can be read only once, so there each value is judged by the records up to it.
 
 mod signs;
 

@@ -61,7 +61,7 @@ pub(super) async fn import_all(
     let mut one = copy.clone();
     if files.len() <= 1 {
         one.file = files.pop();
-        return import(&lookup, &one, table, wall_us(), false).await?.summary(table);
+        return Box::pin(import(&lookup, &one, table, wall_us(), false)).await?.summary(table);
     }
     let identity = format!("FROM {} ({}) of {} files", table.shown(), table.id, files.len());
     let first = files.iter().find(|file| !state::is_read_only(file)).unwrap_or(&files[0]);
@@ -85,7 +85,7 @@ pub(super) async fn import_all(
         mark.modified = mark.modified.wrapping_add(state::modified(slice::from_ref(&file)));
         one.file = Some(file);
         one.options.error_file = Some(with_suffix(&error_file, &format!(".{}", mark.done)));
-        let imported = import(&lookup, &one, table, mark.next_us, mark.was_empty).await?;
+        let imported = Box::pin(import(&lookup, &one, table, mark.next_us, mark.was_empty)).await?;
         mark.was_empty |= imported.was_empty;
         one.options.asks = false; // One answer holds for the whole list.
         match imported.summary(table) {

@@ -113,7 +113,7 @@ pub(super) async fn import(
     let mut options = copy.options.clone();
     options.skip_rows = skip_rows;
     let mut target = Target::new(lookup, table, &layout, &options).await?;
-    let records = Box::pin(Records::new(input, layout, &options)).await?;
+    let records = Records::new(input, layout, &options).await?;
     let retries = Retries::new(options.attempts_max);
     let is_empty = !table.keeps_siblings() || lookup.is_empty(table, retries).await?;
     let extent = (records.input.spot(), file_len);

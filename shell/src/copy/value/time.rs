@@ -88,8 +88,8 @@ pub(super) fn is_remote(millis: i64) -> bool {
     !DATED_MS.contains(&millis)
 }
 
-/// Writes milliseconds with a leading zero. CQL and cqlsh ignore the zero, and an import tells by it
-/// that the number is not a count of microseconds.
+/// Writes milliseconds with a leading zero. CQL and cqlsh ignore the zero, and an import tells by
+/// it that the number is not a count of microseconds.
 pub(super) fn marked(millis: i64) -> String {
     format!("{}0{}", if millis < 0 { "-" } else { "" }, millis.unsigned_abs())
 }
