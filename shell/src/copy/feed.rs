@@ -154,7 +154,11 @@ impl Feed {
         let Some((unit, repeats)) = closed.zip(self.repeats.as_mut()) else { return Ok(None) };
         let is_full =
             matches!(&unit.content, Content::Rows(rows, bytes) if !has_room(rows, *bytes));
-        repeats.reduce(unit, has_next_row && !is_full).map(Some)
+        let mut unit = repeats.reduce(unit, has_next_row && !is_full)?;
+        if self.begin.settled.contains(&unit.first) {
+            unit.content = Content::Skipped;
+        }
+        Ok(Some(unit))
     }
 
     /// Reads the next record as a single-row unit.
@@ -165,7 +169,10 @@ impl Feed {
         }
         let Some(record) = self.records.next().await? else { return Ok(None) };
         let end = record.end;
-        let is_skipped = first < self.skip_rows || self.begin.settled.contains(&first);
+        // A unit that is reduced is skipped as a whole, or its next line would be chosen.
+        let keeps_all = self.repeats.as_ref().is_none_or(Repeats::needs_whole_units);
+        let is_skipped =
+            first < self.skip_rows || (keeps_all && self.begin.settled.contains(&first));
         let content = if is_skipped { Content::Skipped } else { self.content(first, record) };
         Ok(Some(Unit { first, end, content }))
     }
@@ -329,6 +336,23 @@ mod tests {
         let begin = Begin { settled: [2].into(), ..Begin::default() };
         let some = units(TEXT, &given, begin).await;
         assert_eq!(shape(&some), [(0, 1, 0), (1, 2, 1), (2, 3, 0), (3, 4, 0), (4, 5, 1)]);
+    }
+
+    #[tokio::test]
+    async fn an_older_sibling_does_not_replace_a_failed_line_after_a_resume() {
+        for versions in ["newest", "last"] {
+            let begin = Begin { settled: [0, 3].into(), ..Begin::default() };
+            let some = units_by(Some(false), TEXT, &[("VERSIONS", versions)], begin).await.unwrap();
+            assert_eq!(shape(&some)[..3], [(0, 2, 0), (2, 3, 1), (3, 4, 0)]);
+            assert_eq!(some[2].content, Content::Skipped);
+        }
+    }
+
+    #[tokio::test]
+    async fn objects_with_different_columns_are_no_versions_of_one_row() {
+        let parts = "{\"a\": 1, \"b\": \"x\"}\n{\"a\": 1, \"b\": \"x\", \"V w\": \"y\"}\n";
+        let all = units(parts, &[("FORMAT", "jsonl")], Begin::default()).await;
+        assert_eq!(shape(&all), [(0, 1, 1), (1, 2, 1)]);
     }
 
     #[tokio::test]

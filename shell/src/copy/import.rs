@@ -149,7 +149,12 @@ pub(super) async fn write_units(
     options: &Options,
     progress: Progress,
 ) -> Result<Imported, CopyError> {
-    let (rows, late) = run(target, feed, &mut ledger, options, &progress).await?;
+    let outcome = run(target, feed, &mut ledger, options, &progress).await;
+    if matches!(outcome, Err(CopyError::Repeated { .. })) {
+        // A resumed import would not see the earlier line, and would write the later one.
+        ledger.remove_checkpoint()?;
+    }
+    let (rows, late) = outcome?;
     let rate = Rate { rows, took: progress.took() };
     drop(progress);
     late.look(target, &mut ledger.outcome).await;

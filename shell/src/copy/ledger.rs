@@ -279,10 +279,16 @@ impl Ledger {
     pub(super) fn finish(mut self) -> Result<Outcome, CopyError> {
         self.failures.sync()?;
         self.is_finished = true;
+        self.remove_checkpoint()?;
+        Ok(self.outcome)
+    }
+
+    /// Makes the next import of the file start from the beginning.
+    pub(super) fn remove_checkpoint(&mut self) -> Result<(), CopyError> {
         if let Some(state) = self.state.take() {
             state.remove()?;
         }
-        Ok(self.outcome)
+        Ok(())
     }
 
     /// Why the first row of this run failed.

@@ -43,8 +43,7 @@ impl Repeats {
 
     /// Whether two lines can be versions of one row. Those of an export have the same columns.
     pub(super) fn are_versions(&self, one: &Line, other: &Line) -> bool {
-        let has_same_key = self.key.iter().all(|at| one.values[*at] == other.values[*at]);
-        has_same_key && (self.keeps_all || one.unset == other.unset)
+        self.key.iter().all(|at| one.values[*at] == other.values[*at]) && one.unset == other.unset
     }
 
     /// Reduces a unit to the lines that are written. It `is_whole` if another key follows it.

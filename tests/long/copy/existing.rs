@@ -77,6 +77,33 @@ fn a_corrected_line_of_a_siblings_table_needs_a_choice() -> Result<()> {
 }
 
 #[test]
+fn adjacent_objects_with_different_columns_each_change_their_row() -> Result<()> {
+    let table =
+        "CREATE TABLE app.t (k int PRIMARY KEY, a int, b int, c int) WITH conflict = 'siblings'";
+    let place = Place::single("copy-parts", &[table])?;
+    place.write("old.csv", "1,0,0,0\n")?;
+    place.write("new.jsonl", "{\"k\": 1, \"a\": 1}\n{\"k\": 1, \"b\": 2}\n")?;
+    place.run("COPY app.t FROM 'old.csv'; COPY app.t FROM 'new.jsonl' WITH REPLACE = true")?;
+    assert_eq!(place.rows("SELECT a, b, c FROM app.t")?, ["1 | 2 | 0"]);
+    place.finish()
+}
+
+#[test]
+fn a_resumed_import_does_not_pass_a_line_that_differs_from_its_neighbor() -> Result<()> {
+    let table = "CREATE TABLE app.t (k int PRIMARY KEY, v text) WITH conflict = 'merge'";
+    let place = Place::single("copy-neighbor", &[table])?;
+    place.write("a.csv", "k,v\n1,new\nx,x\n1,old\n2,a\n")?;
+    let copy = "COPY app.t FROM 'a.csv' WITH MAXREQUESTS = 1";
+    for command in [copy.to_owned(), format!("{copy} AND RESUME = true")] {
+        let said = place.fail(&command)?;
+        ensure!(said.contains("line 4 has the key of the row before it"), "{said}");
+    }
+    place.fail(&format!("{copy} AND VERSIONS = 'newest'"))?;
+    assert_eq!(place.rows(ALL)?, ["1 | new", "2 | a"]);
+    place.finish()
+}
+
+#[test]
 fn counters_are_added_to_a_table_with_rows_only_on_request() -> Result<()> {
     let table = "CREATE TABLE app.t (k int PRIMARY KEY, v counter)";
     let place = Place::single("copy-counters-twice", &[table])?;
