@@ -317,7 +317,8 @@ impl Dialect {
             || text == self.null
             || text.bytes().any(is_special)
             || text.trim_matches([' ', '\t']).len() < text.len() // An import could trim it.
-            || text.starts_with('\u{feff}') // It could be taken for a byte order mark.
+            || text.starts_with(['\u{feff}', '\0']) // It could be taken for a sign of an encoding.
+            || text == "sep=" // With the next delimiter, it could be taken for a declaration.
     }
 }
 

@@ -31,9 +31,34 @@ pub(super) fn binary_format(bytes: &[u8]) -> Option<&'static str> {
     }
 }
 
+/// Whether the start of an input looks like UTF-16, which may be valid UTF-8 with NUL characters.
+/// No record of COPY TO begins with a NUL.
+pub(super) fn is_unmarked_utf16(text: &[u8]) -> bool {
+    let has_only = |wide: &[u8], place: usize| {
+        let mut ends = text.windows(2).filter(|it| it[place] == b'\n').peekable();
+        ends.peek().is_some() && ends.all(|it| it == wide)
+    };
+    // In an export, only the last line end has no next character.
+    (has_only(b"\n\0", 0) && !text.ends_with(b"\n"))
+        || (text.starts_with(b"\0") && has_only(b"\0\n", 1))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn utf16_without_a_mark_differs_from_text_with_nul_characters() {
+        for text in ["a,b\n", "a,b\r\nc,d", "a,b\nc,d\n"] {
+            for bytes in [u16::to_le_bytes, u16::to_be_bytes] {
+                let wide: Vec<u8> = text.encode_utf16().flat_map(bytes).collect();
+                assert!(is_unmarked_utf16(&wide), "{wide:?}");
+            }
+        }
+        for text in ["", "a,b\n", "a,b\0\nc,d\0\n", "a,\"\0\n\0\"\n"] {
+            assert!(!is_unmarked_utf16(text.as_bytes()), "{text:?}");
+        }
+    }
 
     #[test]
     fn encodings_have_the_names_of_python_and_of_browsers() {

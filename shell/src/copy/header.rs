@@ -8,11 +8,11 @@
 
 mod order;
 mod sample;
-pub(super) mod spaces;
+mod spaces;
 
 use super::CopyError;
 use super::form::CopyCommand;
-use super::input::{Input, line_ends};
+use super::input::{Input, Record, line_ends};
 use super::options::{FileFormat, Options};
 use super::record::Layout;
 use crate::common::print::harmless_lines;
@@ -60,6 +60,11 @@ pub(crate) enum HeaderError {
          WITH TRIM = true to drop such spaces, or TRIM = false to keep them"
     )]
     Spaces,
+    #[error(
+        "this line is a second header that differs from the first: import each part as a file of \
+         its own, or quote a value if the line is a row"
+    )]
+    Second,
 }
 
 /// Reads the header, if any. Returns the file's layout and how many of the next rows to skip.
@@ -82,9 +87,12 @@ pub(super) async fn layout(
         let line = &reading.lines[place];
         layout = search.layout_of(reading, place, input)?;
         (header, lines) = (Some(line), &reading.lines[place + 1..]);
+        // A user who counts the titles also counts the blank lines among them.
+        let counted = number(line, input) - u64::from(copy.options.has_header);
+        let skips_only_titles = place > 0 && skipped <= counted;
         // Without HEADER, a header among the lines of SKIPROWS is skipped as one of them.
-        if copy.options.has_header || place >= search.skipped() {
-            skipped = search.skipped_below(place);
+        if copy.options.has_header || place >= search.skipped() || skips_only_titles {
+            skipped = if skips_only_titles { 0 } else { search.skipped_below(place) };
             if line.names > 1 {
                 layout.skip_repeats_of(line.text(input));
             }
@@ -98,6 +106,27 @@ pub(super) async fn layout(
         order::confirm(copy, &layout, lines.first().map(|line| &*line.fields)).await?;
     }
     Ok((layout, skipped))
+}
+
+/// Refuses a record that contradicts the layout of the lines above it.
+pub(super) fn check(layout: &Layout, record: &Record, input: &Input) -> Result<(), CopyError> {
+    let why = if layout.is_other_header(&record.text) {
+        HeaderError::Second
+    } else if spaces::is_contradicted(layout, &record.fields) && input.len().is_none() {
+        HeaderError::Spaces
+    } else {
+        return Ok(());
+    };
+    Err(refusal(input, record.end.lines + 1 - line_ends(&record.text), why))
+}
+
+/// Returns the option that an error file needs if its input declared an unusual delimiter.
+pub(super) fn delimiter_option(layout: &Layout, options: &Options) -> String {
+    let delimiter = layout.dialect().delimiter;
+    if options.is_given("DELIMITER") || DELIMITERS.contains(&delimiter) {
+        return String::new();
+    }
+    format!(" AND DELIMITER = '{}'", char::from(delimiter).to_string().replace('\'', "''"))
 }
 
 /// Builds the error for a line of the input, counted from 1.
@@ -139,7 +168,13 @@ impl Search<'_> {
                 Reading::new(input, layout, count, self.table, options)
             };
             self.readings = delimiters.iter().map(read).collect();
-            if self.readings.iter().any(|it| it.is_whole) || self.is_clear(input) {
+            // What other delimiters find in valid rows is part of their texts.
+            let preferred = &self.readings[0];
+            let has_begun = preferred.is_whole || !preferred.lines.is_empty();
+            if preferred.is_flawless() && !options.has_header {
+                self.readings.truncate(1);
+            }
+            if has_begun && (self.readings.iter().any(|it| it.is_whole) || self.is_clear(input)) {
                 return Ok(());
             }
             input.extend().await?;
@@ -180,7 +215,11 @@ impl Search<'_> {
             if place < first || !is_row || (line.names > 1 && !line.may_be_exported) {
                 return Ok((reading, Some(place)));
             }
-            doubtful = Some(line).filter(|line| line.is_like_header());
+            // A header may have other names for the columns outside the key.
+            let names = sample::names(&line.fields, &reading.layout, self.table);
+            let is_in_place = names.iter().zip(reading.layout.names()).any(|(it, own)| it == own);
+            doubtful =
+                Some(line).filter(|it| it.is_like_header() || (is_in_place && !it.may_be_exported));
         }
         let later = self.readings.iter().filter(is_plausible).find_map(|reading| {
             let mut lines = reading.lines.iter().skip(first + 1);

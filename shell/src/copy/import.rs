@@ -15,6 +15,7 @@ use types::CqlType;
 
 use super::CopyError;
 use super::dialect::Style;
+use super::encoding::is_unmarked_utf16;
 use super::feed::{Content, Feed, Line, Unit};
 use super::form::CopyCommand;
 use super::gather::{Batcher, Rows};
@@ -101,6 +102,11 @@ pub(super) async fn import(
         input.expect_blobs();
     }
     input.begin(copy.options.encoding).await?;
+    if !copy.options.is_given("ENCODING") && is_unmarked_utf16(input.ahead(usize::MAX)) {
+        let format = "not UTF-8, because each line end has a NUL beside it: set ENCODING = \
+                      'utf-16le' or 'utf-16be', or 'utf-8' if the NULs are data";
+        return Err(CopyError::Binary { file: input.name(), format });
+    }
     if let Some(path) = &copy.file {
         copy.options.detect_format(path, input.ahead(usize::MAX));
     }
@@ -137,6 +143,7 @@ pub(super) async fn import(
     let records = feed.records();
     let error_options = options.again(records.detected)
         + records.quote_option(&options)
+        + &header::delimiter_option(&records.layout, &options)
         + &records.layout.spelling().again();
     Ok(Imported { error_options, ..imported })
 }

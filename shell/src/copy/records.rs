@@ -4,7 +4,7 @@ use super::CopyError;
 use super::detect::{Detected, Detector};
 use super::dialect::Style;
 use super::evidence::Evidence;
-use super::header::spaces;
+use super::header;
 use super::input::{Input, Record};
 use super::options::{FileFormat, Options};
 use super::record::Layout;
@@ -72,7 +72,7 @@ impl Records {
             self.adopt(detected);
         }
         let Some(record) = self.input.next(&self.layout).await? else { return Ok(None) };
-        spaces::check(&self.layout, &record, &self.input)?;
+        header::check(&self.layout, &record, &self.input)?;
         self.evidence.follow(&record, &self.input, &mut self.layout)?;
         Ok(Some(record))
     }

@@ -9,6 +9,8 @@ use crate::copy::record::{Found, Layout};
 
 /// No line that begins after this many bytes is examined.
 const BYTES_MAX: usize = 1 << 20;
+/// The share of the lines that means all of them.
+const ALL: usize = 1 << 20;
 /// How a spreadsheet's declaration of the delimiter begins.
 const DECLARATION: &[u8] = b"sep=";
 
@@ -77,11 +79,18 @@ impl Reading {
         line.has_key && line.names >= self.layout.width().min(2)
     }
 
-    /// Returns how many lines have the right number of fields, and how many are valid rows.
+    /// Returns the shares of the lines that have the right number of fields, and that are valid
+    /// rows. A wrong delimiter may find more lines, because it does not see the quotes of a text.
     pub(super) fn fit(&self) -> (usize, usize) {
         let has_width = |line: &&Line| self.layout.fitted(&line.fields).is_some();
         let rows = self.lines.iter().filter(|line| line.is_row).count();
-        (self.lines.iter().filter(has_width).count(), rows)
+        let share = |count: usize| count * ALL / self.lines.len().max(1);
+        (share(self.lines.iter().filter(has_width).count()), share(rows))
+    }
+
+    /// Whether all lines are valid rows of several columns.
+    pub(super) fn is_flawless(&self) -> bool {
+        self.layout.width() > 1 && self.fit() == (ALL, ALL)
     }
 }
 

@@ -4,10 +4,9 @@
 //! with a space, so an export never has that form. A pipe is judged by its first lines, and stops
 //! at a line that contradicts them.
 
-use super::{HeaderError, refusal};
 use crate::copy::CopyError;
 use crate::copy::csv::Field;
-use crate::copy::input::{Input, Record, line_ends};
+use crate::copy::input::Input;
 use crate::copy::options::Options;
 use crate::copy::record::Layout;
 
@@ -40,17 +39,9 @@ pub(super) async fn decide<'a>(
     Ok(())
 }
 
-/// Refuses a record that lacks a space which the layout expects.
-pub(in crate::copy) fn check(
-    layout: &Layout,
-    record: &Record,
-    input: &Input,
-) -> Result<(), CopyError> {
-    if layout.dialect().is_spaced && input.len().is_none() && lacks_space(layout, &record.fields) {
-        let line = record.end.lines + 1 - line_ends(&record.text);
-        return Err(refusal(input, line, HeaderError::Spaces));
-    }
-    Ok(())
+/// Whether a record lacks a space which the layout expects.
+pub(super) fn is_contradicted(layout: &Layout, fields: &[Field]) -> bool {
+    layout.dialect().is_spaced && lacks_space(layout, fields)
 }
 
 /// A record with the wrong number of fields is no evidence, because it is not imported. Neither is

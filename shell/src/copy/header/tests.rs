@@ -25,6 +25,9 @@ async fn import(columns: &str, command: &str, text: &str) -> String {
     };
     let mut cells = Vec::new();
     while let Some(record) = input.next(&layout).await.unwrap() {
+        if let Err(error) = check(&layout, &record, &input) {
+            return error.to_string();
+        }
         let values = match layout.decode(&record.text, record.fields) {
             _ if record.end.rows <= skipped => continue,
             Ok(row) => row.values,
@@ -63,6 +66,14 @@ async fn ordinary_files_give_the_rows_of_a_clean_one() {
         (&["@", "@ WITH HEADER = false"], "ann;Oslo\nbo;Rio\n"),
         (&["@"], "ann| Oslo|\nbo| Rio|\n"),
         (&["@ WITH SKIPROWS = 1"], "Title\nname,city\nann,Oslo\nbo,Rio\n"),
+        (
+            &[
+                "@ WITH SKIPROWS = 3",
+                "@ WITH SKIPROWS = 4",
+                "(name, city) @ WITH HEADER = true AND SKIPROWS = 3",
+            ],
+            "Title\n\n\nname,city\nann,Oslo\nbo,Rio\n",
+        ),
         (&["@ WITH SKIPROWS = 2"], "name,city\nal,Rome\nann,Oslo\nbo,Rio\n"),
         (&["@ WITH HEADER = true AND SKIPROWS = 1"], "name,city\nal,Rome\nann,Oslo\nbo,Rio\n"),
         (
@@ -89,7 +100,12 @@ async fn doubtful_files_are_refused_and_options_win() {
         ("name text", "@", "a,b\n", "2 fields instead of 1"),
         ("id int", "@", "id\n1\n", "id=1"),
         (TEXTS, "@ WITH HEADER = false", "name,city\n", "name='name' city='city'"),
-        (TEXTS, "@", "name,Oslo\n", "name='name' city='Oslo'"),
+        (TEXTS, "@", "name,town\n", "line 1: this line may be a header or a row"),
+        (TEXTS, "@", "\"name\",Oslo\n", "name='name' city='Oslo'"),
+        ("id int, field text", "@", "1,id\n", "id=1 field='id'"),
+        (TEXTS, "@", "name,city\na,b\ncity,name\nc,d\n", "line 3: this line is a second header"),
+        (TEXTS, "@", "name,city\ncity,city\n", "name='city' city='city'"),
+        (TEXTS, "@", "name,city\n1,ann,\n2,bo,Rio\n", "3 fields instead of 2"),
         (TEXTS, "@", "a,\"b\nname;city\n\"\n", "name='a' city='b\nname;city\n'"),
         (TEXTS, "@", "city,name\nOslo,ann\n", "city='Oslo' name='ann'"),
         (TEXTS, LISTED, "city,name\nOslo,ann\n", "has column city in another place"),
@@ -111,6 +127,21 @@ async fn doubtful_files_are_refused_and_options_win() {
     }
 }
 
+#[tokio::test]
+async fn the_lines_of_a_long_text_do_not_decide_the_delimiter() {
+    let text = "x;y\n".repeat(100_000);
+    let rows = import(TEXTS, "@", &format!("a,\"{text}\"\n")).await;
+    assert!(rows == format!("name='a' city='{text}'"));
+}
+
+#[test]
+fn an_error_file_needs_only_an_unusual_delimiter_as_an_option() {
+    let options = CopyCommand::parse("COPY k.t FROM 'f'").unwrap().unwrap().options;
+    let layout = Layout::new(&options, table(TEXTS).columns);
+    let option = |delimiter| delimiter_option(&layout.delimited(delimiter, false), &options);
+    assert_eq!([option(b';'), option(b':')], ["", " AND DELIMITER = ':'"]);
+}
+
 #[test]
 fn the_order_is_in_doubt_if_two_values_can_be_swapped() {
     let options = CopyCommand::parse("COPY k.t FROM 'f'").unwrap().unwrap().options;
@@ -128,7 +159,10 @@ proptest! {
     fn exported_rows_that_resemble_headers_need_no_option(
         has_header: bool,
         rows in prop::collection::vec(
-            ("name|city|Name| name|x|", prop::option::of("name|city| city|x;y|x,y|")),
+            (
+                "name|city|Name| name|x|sep=|",
+                prop::option::of("name|city| city|x;y|x,y|(x;\n){3}|;name;city|x\nname;city\n|"),
+            ),
             1..4,
         ),
     ) {

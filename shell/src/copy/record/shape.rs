@@ -50,8 +50,14 @@ impl Layout {
         let is_padded = |fields: &&[Field]| {
             fields.get(named..).is_some_and(|rest| rest.iter().all(|it| *it == Field::default()))
         };
-        let widths: Vec<usize> = rows.filter(is_padded).map(<[Field]>::len).collect();
-        if let Some(width) = widths.iter().min().filter(|_| !widths.contains(&self.slots.len())) {
+        let (padded, others): (Vec<_>, Vec<_>) = rows.partition(is_padded);
+        let widths: Vec<usize> = padded.into_iter().map(<[Field]>::len).collect();
+        // A value in that place shows one more column, and any of them may be the surplus one.
+        let is_filled = |width: usize| others.iter().any(|fields| fields.len() == width);
+        if let Some(width) = widths.iter().min()
+            && !widths.contains(&self.slots.len())
+            && !is_filled(*width)
+        {
             self.slots.resize(*width, Slot::Unnamed);
         }
     }
@@ -66,6 +72,19 @@ impl Layout {
         self.header.as_ref().is_some_and(|header| {
             without_end(text.strip_prefix(BYTE_ORDER_MARK).unwrap_or(text)) == header
         })
+    }
+
+    /// Whether a record has the names of the header, in another order or case.
+    pub(in crate::copy) fn is_other_header(&self, text: &[u8]) -> bool {
+        let Some(header) = &self.header else { return false };
+        let text = without_end(text.strip_prefix(BYTE_ORDER_MARK).unwrap_or(text));
+        let is_delimiter = |byte: &u8| *byte == self.dialect.delimiter;
+        let is_among = |part: &[u8], whole: &[u8]| {
+            part.split(is_delimiter).map(<[u8]>::trim_ascii).all(|name| {
+                whole.split(is_delimiter).any(|it| it.trim_ascii().eq_ignore_ascii_case(name))
+            })
+        };
+        text.len() == header.len() && is_among(text, header) && is_among(header, text)
     }
 
     /// Returns the name that every header has, unless a line has only one field.
