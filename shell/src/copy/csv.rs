@@ -313,8 +313,11 @@ impl Dialect {
     /// character.
     fn needs_quotes(&self, text: &str) -> bool {
         let is_special = |byte| self.ends_field(byte) || byte == self.quote || byte == self.escape;
+        let is_digit = |sign: char| sign.is_ascii_digit();
+        let has_digit_at_edge = text.starts_with(is_digit) || text.ends_with(is_digit);
         text.is_empty()
             || text == self.null
+            || (has_digit_at_edge && text.bytes().any(|it| b";\t|".contains(&it))) // As in `a;1,5`.
             || text.bytes().any(is_special)
             || text.trim_matches([' ', '\t']).len() < text.len() // An import could trim it.
             || text.starts_with(['\u{feff}', '\0']) // It could be taken for a sign of an encoding.

@@ -65,6 +65,12 @@ pub(crate) enum HeaderError {
          its own, or quote a value if the line is a row"
     )]
     Second,
+    #[error(
+        "the commas may be delimiters or part of numbers: use WITH DELIMITER = ',' or \
+         DELIMITER = '{}'",
+        other.escape_ascii()
+    )]
+    Commas { other: u8 },
 }
 
 /// Reads the header, if any. Returns the file's layout and how many of the next rows to skip.
@@ -168,17 +174,35 @@ impl Search<'_> {
                 Reading::new(input, layout, count, self.table, options)
             };
             self.readings = delimiters.iter().map(read).collect();
-            // What other delimiters find in valid rows is part of their texts.
-            let preferred = &self.readings[0];
-            let has_begun = preferred.is_whole || !preferred.lines.is_empty();
-            if preferred.is_flawless() && !options.has_header {
-                self.readings.truncate(1);
-            }
+            // Another delimiter may find many lines in the text of a long first row.
+            let has_begun = self.readings[0].is_whole || !self.readings[0].lines.is_empty();
             if has_begun && (self.readings.iter().any(|it| it.is_whole) || self.is_clear(input)) {
-                return Ok(());
+                return self.prefer_default(input);
             }
             input.extend().await?;
         }
+    }
+
+    /// Drops the other delimiters if the default one gives valid rows, because what they find is
+    /// part of texts. `a;1,5` is in doubt, and COPY TO would quote its text.
+    fn prefer_default(&mut self, input: &Input) -> Result<(), CopyError> {
+        let [default, others @ ..] = &self.readings[..] else { return Ok(()) };
+        if self.copy.options.has_header || !default.is_flawless() {
+            return Ok(());
+        }
+        let is_in_number = |it: &[u8]| it[0].is_ascii_digit() && it[2].is_ascii_digit();
+        let text = input.ahead(default.lines.last().map_or(0, |line| line.end));
+        let mut commas = text.windows(3).filter(|it| it[1] == b',').peekable();
+        if let Some(other) = others.iter().find(|it| it.is_flawless())
+            && commas.peek().is_some()
+            && commas.all(is_in_number)
+        {
+            let other = other.layout.dialect().delimiter;
+            let line = number(&default.lines[0], input);
+            return Err(refusal(input, line, HeaderError::Commas { other }));
+        }
+        self.readings.truncate(1);
+        Ok(())
     }
 
     /// Whether the lines so far of a pipe include its first row.

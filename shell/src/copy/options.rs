@@ -245,9 +245,10 @@ impl Options {
     ///
     /// Only `.jsonl` decides alone, because other JSON names may hold an export in CSV.
     pub(super) fn detect_format(&mut self, file: &Path, start: &[u8]) {
-        let signs = start.iter().filter(|byte| !byte.is_ascii_whitespace()).take(3);
+        let signs = start.iter().filter(|byte| !byte.is_ascii_whitespace()).take(4);
         let signs: Vec<u8> = signs.copied().collect();
-        let is_json = signs.starts_with(b"{\"") || signs == b"[{\"" || signs == b"[]";
+        let brackets = signs.iter().take_while(|sign| b"[{".contains(sign)).count();
+        let is_json = (brackets > 0 && signs.get(brackets) == Some(&b'"')) || signs == b"[]";
         let is_jsonl = content_extension(file).is_some_and(|it| it == "jsonl")
             || (is_json && has_extension(file, &JSON_EXTENSIONS));
         if !self.is_given("FORMAT") {

@@ -115,6 +115,8 @@ async fn doubtful_files_are_refused_and_options_win() {
         (TEXTS, LISTED, "name,city,Notes\na,b,c\n", "SKIPCOLS = 'Notes' skips it"),
         (TEXTS, HEADED, "", "has no header"),
         (TEXTS, "@", "a,b\nSmith,John,\n", "3 fields instead of 2"),
+        ("name text, price decimal", "@", "a;1,5\n", "DELIMITER = ',' or DELIMITER = ';'"),
+        ("name text, price decimal", "@ WITH DELIMITER = ';'", "a;1,5\n", "price=1.5"),
         (TEXTS, "@", "a;b,c\n", "name='a;b' city='c'"),
         (TEXTS, "@ WITH DELIMITER = ','", "name;city\n", "1 field instead of 2"),
         (TEXTS, "@", " a,  b \n", "name=' a' city=' b '"),
@@ -160,8 +162,8 @@ proptest! {
         has_header: bool,
         rows in prop::collection::vec(
             (
-                "name|city|Name| name|x|sep=|",
-                prop::option::of("name|city| city|x;y|x,y|(x;\n){3}|;name;city|x\nname;city\n|"),
+                "name|city|Name| name|x|sep=|x;1|",
+                prop::option::of("name|city| city|x;y|x,y|5|(x;\n){3}|;name;city|x\nname;city\n|"),
             ),
             1..4,
         ),

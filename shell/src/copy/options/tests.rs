@@ -105,6 +105,7 @@ fn other_json_file_names_select_the_format_by_content() {
         ("a.json", "1,2", FileFormat::Csv),
         ("a.json", "[],2", FileFormat::Csv),
         ("a.json.gz", "[\n]\n", FileFormat::Jsonl),
+        ("a.json", "[\n  \"a\",", FileFormat::Jsonl),
         ("a.csv", "{\"k\": 1}", FileFormat::Csv),
     ] {
         let mut options = Options::new(Direction::From, None, vec![]).unwrap();
