@@ -80,7 +80,9 @@ fn the_manual_undoes_a_delete_an_update_and_a_truncate_in_every_mode() -> Result
         let (mistaken, said) = (rows()?, operator.script(&cluster, &restore)?);
         assert_eq!(rows()?, mistaken, "{create}");
         assert_eq!(said.matches("with --into, or TRUNCATE").count(), 2, "{said}");
-        let said = operator.script(&cluster, &some_rows)?;
+        let option = if kind == "counter" { " WITH ADD = true" } else { "" };
+        let steps = some_rows.replace("'wanted.jsonl'", &format!("'wanted.jsonl'{option}"));
+        let said = operator.script(&cluster, &steps)?;
         assert_eq!(rows()?, ["alice | 1", "bob | 2", "carol | 3"], "{create}");
         let said = said + &operator.script(&cluster, &whole_table)?;
         assert_eq!(rows()?, ["alice | 1", "bob | 2"], "{create}");
