@@ -28,7 +28,7 @@ pub(super) async fn confirm(
     // The rows of standard input may be waiting where the answer would be read.
     let may_ask = copy.options.asks && copy.file.is_some() && copy.options.resume != Some(true);
     let Some(fields) = first.filter(|fields| may_ask && fits_another_order(layout, fields)) else {
-        let names: Vec<_> = layout.columns.iter().map(|column| &*column.name).collect();
+        let names: Vec<_> = layout.names().filter(|name| !name.is_empty()).collect();
         note(&harmless_lines(&format!(
             "assuming the columns ({}): for another order, list them after the table's name",
             names.join(", ")
