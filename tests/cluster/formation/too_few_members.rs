@@ -53,7 +53,9 @@ fn start_copies(cluster: &Cluster, directory: &Path, rows: u32) -> Result<Vec<Te
         let file = directory.join(format!("{table}.csv"));
         fs::write(&file, lines.concat())?;
         let file = file.display();
-        copies.push(format!("COPY app.{table} FROM '{file}' WITH ERRFILE = '{file}.err'"));
+        // The test's own increment may come first.
+        let add = if table == "counts" { " AND ADD = true" } else { "" };
+        copies.push(format!("COPY app.{table} FROM '{file}' WITH ERRFILE = '{file}.err'{add}"));
     }
     let node = cluster.addresses()[0];
     let start = |copy: &String| Terminal::start(&command_on(node, &["shell", "-e", copy])?);

@@ -92,7 +92,7 @@ fn the_schema_and_the_roles_come_from_cassandra() -> Result<()> {
 
     let both = format!("{from} --keyspace legacy --keyspace shop");
     import(&cluster, &both, 1, &["the target has only east; use --rename-dc datacenter1=NAME"])?;
-    let both = format!("{both} --rename-dc datacenter1=east");
+    let both = format!("{both} --rename-dc datacenter1=east --guess-ttl");
     let left_out = [
         "table legacy.custom is left out: column v has the unsupported type",
         "function legacy.plus(int, int) is left out",
@@ -123,7 +123,7 @@ fn the_schema_and_the_roles_come_from_cassandra() -> Result<()> {
     assert_eq!(target.rows("SELECT card FROM legacy.t")?.shown()?, ["4111"]);
     let indexed = "SELECT home.zip.code FROM shop.\"Orders\" WHERE \"Note\" = 'URGENT'";
     assert_eq!(target.rows(indexed)?.shown()?, ["7"]);
-    let shop = format!("{from} --keyspace shop --rename-dc datacenter1=east");
+    let shop = format!("{from} --keyspace shop --rename-dc datacenter1=east --guess-ttl");
     import(&cluster, &format!("{shop} --dry-run"), 0, &["Statements to run:\n  none"])?;
 
     source.run("CREATE ROLE clerk WITH LOGIN = true AND PASSWORD = 'clerk'")?;
