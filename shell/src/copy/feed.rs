@@ -97,6 +97,7 @@ pub(super) enum Content {
 #[derive(Debug)]
 pub(super) struct Feed {
     records: Records,
+    is_pipe: bool,
     /// `None` if each row is a unit.
     repeats: Option<Repeats>,
     skip_rows: u64,
@@ -120,7 +121,9 @@ impl Feed {
             records.input.go_to(begin.spot)?;
         }
         let (skip_rows, rows_max) = (options.skip_rows, options.rows_max);
-        Ok(Self { records, repeats, skip_rows, rows_max, begin, open: None, deadline: None })
+        let is_pipe = records.input.len().is_none();
+        let (open, deadline) = (None, None);
+        Ok(Self { records, is_pipe, repeats, skip_rows, rows_max, begin, open, deadline })
     }
 
     pub(super) fn records(&self) -> &Records {
@@ -130,7 +133,7 @@ impl Feed {
     /// Returns the next unit, or `None` after the last one. This method is cancel-safe.
     pub(super) async fn next(&mut self) -> Result<Option<Unit>, CopyError> {
         let Some(repeats) = &self.repeats else { return self.one().await };
-        let may_stall = self.records.input.len().is_none() && !repeats.needs_whole_units();
+        let may_stall = self.is_pipe && !repeats.needs_whole_units();
         loop {
             let unit = if may_stall && self.open.is_some() {
                 let deadline = *self.deadline.get_or_insert_with(|| now() + STALL);
