@@ -282,7 +282,8 @@ impl Shell {
             self.doubt_contexts(table).await;
         }
         self.session.set_forming_limit(Session::FORMING_LIMIT);
-        let (input_is_taken, asks) = (self.input_is_taken, self.is_typed);
+        let input_is_taken = self.input_is_taken;
+        let asks = self.is_typed;
         let copier = Copier { session: &self.session, input_is_taken, asks };
         let said = copier.run(copy).await?;
         Ok(self.output.screen.say(&said)?)

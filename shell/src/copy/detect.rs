@@ -168,7 +168,8 @@ impl Detector {
 
     /// Reads the next record in each dialect without consuming it, and returns its length.
     async fn observe(&mut self, input: &mut Input) -> Result<Option<usize>, CopyError> {
-        let (mut readings, mut is_export) = (Vec::new(), false);
+        let mut readings = Vec::new();
+        let mut is_export = false;
         for candidate in &self.candidates {
             // A quote that only this dialect leaves open must not swallow the end of the data.
             let has_fit = readings.iter().any(|it: &Reading| it.fit == Fit::Regular);
@@ -301,7 +302,7 @@ impl Candidate {
             _ => Fit::Malformed,
         };
         let mut values = DefaultHasher::new();
-        // In an error file, the backslashes of a reason are no data.
+        // In an error file, the backslashes of a reason are not data.
         let reason = self.layout.names().position(|name| name == REASON);
         for (_, field) in fields.iter().enumerate().filter(|(place, _)| Some(*place) != reason) {
             let text = String::from_utf8_lossy(&field.bytes);

@@ -173,7 +173,7 @@ impl Dialect {
 }
 
 /// Whether a spreadsheet would run this text. After `+`, `-` or `@`, that takes a function call or
-/// a reference to another program, so `-5` and `+1 (555) 0100` are no formulas.
+/// a reference to another program, so `-5` and `+1 (555) 0100` are not formulas.
 pub(super) fn is_formula(text: &[u8]) -> bool {
     let ends_with_name = |before: &[u8]| {
         let last = before.iter().rfind(|byte| !matches!(byte, b'0'..=b'9' | b' '));

@@ -149,7 +149,8 @@ impl Evidence {
     }
 
     fn refusal(&self, findings: &Findings, doubtful: &Sample, column: &Column) -> String {
-        let (Sample { text, line }, name) = (doubtful, &column.name);
+        let Sample { text, line } = doubtful;
+        let name = &column.name;
         let cause = match &findings.witnesses[..] {
             [(_, one), (_, other)] => format!(
                 "'{}' in line {} and '{}' in line {} disagree",

@@ -122,7 +122,8 @@ impl Feed {
         }
         let (skip_rows, rows_max) = (options.skip_rows, options.rows_max);
         let is_pipe = records.input.len().is_none();
-        let (open, deadline) = (None, None);
+        let open = None;
+        let deadline = None;
         Ok(Self { records, is_pipe, repeats, skip_rows, rows_max, begin, open, deadline })
     }
 

@@ -86,7 +86,8 @@ pub(super) async fn layout(
     let mut search = Search { copy, table, readings: Vec::new() };
     search.read(input, &listed).await?;
     let (reading, place) = search.choose(input)?;
-    let (mut layout, mut skipped) = (reading.layout.clone(), copy.options.skip_rows);
+    let mut layout = reading.layout.clone();
+    let mut skipped = copy.options.skip_rows;
     let mut lines = &reading.lines[reading.lines.len().min(search.skipped())..];
     let mut header = None;
     if let Some(place) = place {
@@ -295,7 +296,8 @@ impl Search<'_> {
         place: usize,
         input: &Input,
     ) -> Result<Layout, CopyError> {
-        let (line, listed) = (&reading.lines[place], &reading.layout);
+        let line = &reading.lines[place];
+        let listed = &reading.layout;
         let refused = |why| refusal(input, number(line, input), why);
         let names = sample::names(&line.fields, listed, self.table);
         let options = Options { dialect: listed.dialect().clone(), ..self.copy.options.clone() };
@@ -329,7 +331,8 @@ impl Search<'_> {
         let column =
             harmless_lines(&column.chars().take(SHOWN_CHARS_MAX).collect::<String>()).into();
         let columns: Vec<_> = self.table.columns.iter().map(|it| &*it.name).collect();
-        let (table, columns) = (self.table.shown(), columns.join(", "));
+        let table = self.table.shown();
+        let columns = columns.join(", ");
         if line.has_key {
             HeaderError::UnknownName { column, table, columns }
         } else {

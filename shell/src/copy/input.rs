@@ -249,7 +249,8 @@ impl Input {
         self.buffer.drain(..self.at);
         self.at = 0;
         if self.buffer.len() > RECORD_BYTES_MAX {
-            let (file, line) = (self.name(), self.spot.lines + 1);
+            let file = self.name();
+            let line = self.spot.lines + 1;
             return Err(CopyError::TooLong { file, line, max: RECORD_BYTES_MAX });
         }
         // Read at least as much as is buffered, so that a long record is not rescanned many times.

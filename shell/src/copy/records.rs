@@ -47,7 +47,8 @@ impl Records {
             Self { input, layout, detected: None, pipe: None, has_remarked: false, evidence };
         if records.layout.dialect().style == Style::Mysql {
             records.input.peek(&records.layout).await?; // Waits for the first record of a pipe.
-            let (start, texts) = (records.input.ahead(usize::MAX), records.layout.texts());
+            let start = records.input.ahead(usize::MAX);
+            let texts = records.layout.texts();
             let dialect = records.layout.dialect().fitted(start, &texts);
             records.layout = records.layout.with_dialect(dialect);
         }

@@ -70,7 +70,8 @@ fn start_copies(cluster: &Cluster, directory: &Path, rows: u32) -> Result<Vec<Te
 /// Sends each kind of request at the same time, and returns the errors.
 async fn send_each_kind(session: &Session) -> Result<Vec<String>> {
     let insert = session.prepare("INSERT INTO app.lww (k, v) VALUES (?, 1)").await?;
-    let (single, batch) = (insert.bind_values((-1,))?, vec![insert.bind_values((-2,))?]);
+    let single = insert.bind_values((-1,))?;
+    let batch = vec![insert.bind_values((-2,))?];
     let row = session.table("app.merge").key((-1,));
     let counter = session.table("app.counts").key((-1,));
     let locks = session.locks("app.locks")?;

@@ -29,7 +29,8 @@ fn two_datacenters(name: &str) -> Result<Cluster> {
 #[test]
 fn copy_and_bulk_statements_use_no_coordinator_elsewhere() -> Result<()> {
     let cluster = two_datacenters("local-copy")?;
-    let (near, far) = (cluster.addresses()[0], cluster.addresses()[1]);
+    let near = cluster.addresses()[0];
+    let far = cluster.addresses()[1];
     let directory = place::scratch("local-copy-files")?;
     let file = directory.path().join("rows.csv");
     let lines: Vec<_> = (0..KEYS).map(|key| format!("{key},1\n")).collect();
@@ -56,7 +57,8 @@ fn copy_and_bulk_statements_use_no_coordinator_elsewhere() -> Result<()> {
 #[tokio::test]
 async fn routed_statements_stay_local_even_if_that_data_center_is_down() -> Result<()> {
     let mut cluster = two_datacenters("local-routed")?;
-    let (near, far) = (cluster.addresses()[0], cluster.addresses()[1]);
+    let near = cluster.addresses()[0];
+    let far = cluster.addresses()[1];
     let builder = Session::builder().contact(near.to_string());
     let policy = DefaultPolicy::builder().prefer_datacenter("far".to_owned()).build();
     for (builder, local) in [

@@ -99,7 +99,8 @@ impl RowEditor<'_> {
         let mut edit = Edit::default();
         for (at, column) in self.layout.columns.iter().enumerate() {
             column.continue_counts(before[at].as_ref(), &mut after[at]).map_err(invalid)?;
-            let (old, new) = (before[at].as_ref(), after[at].as_ref());
+            let old = before[at].as_ref();
+            let new = after[at].as_ref();
             let is_disputed = mode == ConflictMode::Siblings
                 && stored.versions.iter().any(|version| version[at] != stored.versions[0][at]);
             if old == new && !is_disputed {

@@ -17,7 +17,8 @@ impl Dialect {
     pub(in crate::copy) fn fitted(&self, mut start: &[u8], is_text: &[bool]) -> Self {
         let enclosed = Self { has_quotes: self.has_quotes.or(Some(true)), ..self.clone() };
         let mut fitted = self.clone();
-        let (mut has_quoted, mut has_bare_text) = (false, false);
+        let mut has_quoted = false;
+        let mut has_bare_text = false;
         for _ in 0..SAMPLE_RECORDS {
             let Scan::Record { fields, len } = enclosed.scan(start, true) else { break };
             let (record, rest) = start.split_at(len);
@@ -44,8 +45,10 @@ impl Dialect {
 
     pub(super) fn scan_sql(&self, bytes: &[u8], is_end: bool) -> Scan {
         let is_enclosed = self.is_enclosed();
-        let (mut fields, mut field) = (Vec::new(), Field::default());
-        let (mut at, mut place) = (At::Start, 0);
+        let mut fields = Vec::new();
+        let mut field = Field::default();
+        let mut at = At::Start;
+        let mut place = 0;
         while let Some(&byte) = bytes.get(place) {
             place += 1;
             let next = bytes.get(place).copied();

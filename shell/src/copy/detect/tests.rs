@@ -16,7 +16,8 @@ async fn read(file: &str, is_pipe: bool) -> Result<(Vec<String>, String), String
     let options = Options::new(Direction::From, None, Vec::from_iter(tab)).unwrap();
     let plain = Layout::new(&options, table.columns);
     let mut input = Input::of_file(&path).unwrap();
-    let (mut layout, mut detector) = (plain.clone(), Detector::new(&plain, &options));
+    let mut layout = plain.clone();
+    let mut detector = Detector::new(&plain, &options);
     let (mut texts, mut remarks) = (Vec::new(), String::new());
     loop {
         let detected = match (is_pipe, texts.is_empty()) {

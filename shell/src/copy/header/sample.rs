@@ -48,7 +48,8 @@ impl Reading {
         table: &Table,
         options: &Options,
     ) -> Self {
-        let (bytes, mut start) = (input.ahead(usize::MAX), 0);
+        let bytes = input.ahead(usize::MAX);
+        let mut start = 0;
         let mut reading = Self { layout, lines: Vec::new(), is_whole: true };
         while reading.lines.len() < count && (start < BYTES_MAX || reading.lines.is_empty()) {
             match reading.layout.scan(&bytes[start..], input.is_end()) {
@@ -57,7 +58,9 @@ impl Reading {
                 Found::Record { len, fields } => {
                     let end = start + len;
                     let is_row = reading.layout.is_row(&fields);
-                    let (has_key, names, may_be_exported) = (false, 0, false);
+                    let has_key = false;
+                    let names = 0;
+                    let may_be_exported = false;
                     let mut line =
                         Line { start, end, fields, is_row, has_key, names, may_be_exported };
                     line.find_names(&reading.layout, table, options, reading.lines.is_empty());

@@ -52,7 +52,8 @@ fn lacks_space(layout: &Layout, fields: &[Field]) -> bool {
 
 /// Examines the rest of a regular file, and returns to the current position.
 async fn is_rest_spaced(layout: &Layout, input: &mut Input) -> Result<bool, CopyError> {
-    let (start, mut is_spaced) = (input.spot(), true);
+    let start = input.spot();
+    let mut is_spaced = true;
     for count in 1_u64.. {
         let Some((len, fields)) = input.peek(layout).await? else { break };
         if lacks_space(layout, &fields) {

@@ -170,12 +170,14 @@ proptest! {
     ) {
         let options = CopyCommand::parse("COPY k.t TO 'f'").unwrap().unwrap().options;
         let layout = Layout::new(&options, table(TEXTS).columns);
-        let (mut file, mut wanted) = (Vec::new(), Vec::new());
+        let mut file = Vec::new();
+        let mut wanted = Vec::new();
         layout.put_start(has_header, &mut file);
         for (name, city) in rows {
             wanted.push(format!("name='{name}'"));
             wanted.extend(city.as_ref().map(|city| format!("city='{city}'")));
-            let (name, city) = (Bytes::from(name), city.map(Bytes::from));
+            let name = Bytes::from(name);
+            let city = city.map(Bytes::from);
             layout.put_row(&[Some(&name), city.as_ref()], &mut file).unwrap();
         }
         let file = String::from_utf8(file).unwrap();

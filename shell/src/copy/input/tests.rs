@@ -77,13 +77,15 @@ async fn encoded_and_compressed_files_are_resumed_at_any_record() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("t.csv");
     let text = "\u{feff}1,ü\r2,\"é\ry\"\r3,x";
-    let (utf8, utf16) = (text.as_bytes(), text.encode_utf16().flat_map(u16::to_be_bytes));
+    let utf8 = text.as_bytes();
+    let utf16 = text.encode_utf16().flat_map(u16::to_be_bytes);
     let utf16: Vec<u8> = utf16.collect();
     for bytes in [utf8.to_vec(), gzip([utf8]), gzip(utf8.chunks(2)), gzip([&*utf16]), utf16] {
         fs::write(&path, bytes).unwrap();
         let mut input = Input::of_file(&path).unwrap();
         input.begin(None).await.unwrap();
-        let (start, end) = (input.spot(), input.verify().await.unwrap());
+        let start = input.spot();
+        let end = input.verify().await.unwrap();
         assert!(input.contains(b'x').await.unwrap() && !input.contains(0).await.unwrap());
         let records = all(&mut input).await;
         assert_eq!(end, Some(records[2].1.bytes));

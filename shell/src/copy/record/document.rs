@@ -54,7 +54,8 @@ fn object_len(bytes: &[u8], start: usize, is_end: bool) -> Option<usize> {
 
 /// Returns the position after the brace that closes the first one, if that is in the first line.
 fn closing_brace(bytes: &[u8]) -> Option<usize> {
-    let (mut depth, mut is_quoted) = (0_usize, false);
+    let mut depth = 0_usize;
+    let mut is_quoted = false;
     let mut bytes = bytes.iter().take_while(|byte| !is_line_end(**byte)).enumerate();
     while let Some((place, byte)) = bytes.next() {
         match (byte, is_quoted) {
@@ -119,7 +120,8 @@ mod tests {
 
     /// Returns the records of a text that arrives in two parts.
     fn records_at(text: &str, cut: usize) -> Vec<&str> {
-        let (mut records, mut at) = (Vec::new(), 0);
+        let mut records = Vec::new();
+        let mut at = 0;
         for (end, is_end) in [(cut, false), (text.len(), true)] {
             loop {
                 match scan(&text.as_bytes()[at..end], is_end) {

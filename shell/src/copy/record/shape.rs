@@ -112,7 +112,8 @@ impl Layout {
 
     /// Whether COPY TO writes these fields as `line`.
     pub(in crate::copy) fn is_exported(&self, fields: &[Field], line: &[u8]) -> bool {
-        let (mut written, mut key) = (Vec::with_capacity(line.len()), self.key_name());
+        let mut written = Vec::with_capacity(line.len());
+        let mut key = self.key_name();
         for (place, field) in fields.iter().enumerate() {
             if field.is_marker(&self.dialect.null) {
                 self.dialect.put(None, place == 0, &mut written);

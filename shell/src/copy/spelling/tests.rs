@@ -2,7 +2,8 @@ use super::*;
 use crate::copy::value::Reader;
 
 fn spelling(times: &str, decimal: &str, thousands: &str) -> Spelling {
-    let (decimal, thousands) = (decimal.chars().next(), thousands.chars().next());
+    let decimal = decimal.chars().next();
+    let thousands = thousands.chars().next();
     let times = (!times.is_empty()).then(|| TimeFormat::new(times).unwrap());
     Spelling { times, decimal, thousands, ..Spelling::default() }
 }

@@ -132,7 +132,8 @@ fn millis(mut parsed: Parsed) -> Option<i64> {
         parsed.set_day(parsed.day().unwrap_or(1).into()).ok()?;
     }
     let hour = 12 * parsed.hour_div_12().unwrap_or(0) + parsed.hour_mod_12().unwrap_or(0);
-    let (minute, second) = (parsed.minute().unwrap_or(0), parsed.second().unwrap_or(0));
+    let minute = parsed.minute().unwrap_or(0);
+    let second = parsed.second().unwrap_or(0);
     let local = parsed.to_naive_date().ok()?.and_hms_opt(hour, minute, second)?;
     let local = local.with_nanosecond(parsed.nanosecond().unwrap_or(0))?;
     Some(local.and_utc().timestamp_millis() - 1_000 * i64::from(parsed.offset().unwrap_or(0)))
