@@ -27,6 +27,7 @@ pub mod backlog;
 pub mod cache;
 pub mod change_log;
 pub mod commit;
+mod damaged;
 pub mod directory;
 pub mod engine;
 pub mod hint_targets;

@@ -54,8 +54,8 @@ use super::engine::{
     Recovery, RowSnapshot, RowSpan, SortedFile, SortedRows, Space, Tier, Visitor,
 };
 use super::merge::MergeCounters;
-use super::salvage;
 use super::watermark::Watermark;
+use super::{damaged, salvage};
 use crate::durations::Durations;
 use crate::faults::Faults;
 use crate::memory::MemoryUse;
@@ -222,7 +222,7 @@ impl RocksEngine {
             sync_times: Durations::default(),
             merges,
             damage: watch::Sender::default(),
-            salvages: salvage::count(path),
+            salvages: damaged::count(path),
             files_written: AtomicU64::new(0),
             is_stopped: AtomicBool::new(false),
         }
@@ -500,7 +500,7 @@ impl Maintenance for RocksEngine {
     }
 
     fn release_damaged(&self) {
-        salvage::release(&self.path);
+        damaged::release(&self.path);
     }
 
     fn watch_damage(&self) -> watch::Receiver<Option<String>> {

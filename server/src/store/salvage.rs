@@ -27,12 +27,13 @@
 
 mod copy;
 
-use std::fs::{self, File};
+use std::fs;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 use schema::KeyRange;
 
+use super::damaged;
 use super::directory::{read_small, replace, sync_directory};
 use super::engine::{Engine as _, EngineError, Family};
 use super::records::suspect_ranges;
@@ -42,9 +43,6 @@ use copy::SalvageCopier;
 /// The file that marks a rows directory as damaged. It contains the reason.
 pub(super) const NOTE: &str = "DAMAGED";
 
-/// The file that allows the deletion of a damaged directory.
-const RELEASED: &str = "RECOVERED";
-
 /// A longer reason is truncated.
 const REASON_MAX: usize = 1_000;
 
@@ -52,18 +50,6 @@ const REASON_MAX: usize = 1_000;
 pub(super) fn mark_damaged(rows: &Path, reason: &str) -> Result<(), EngineError> {
     let end = reason.floor_char_boundary(REASON_MAX);
     replace(rows, NOTE, &reason.as_bytes()[..end])
-}
-
-/// Returns how often the rows in this directory have been salvaged.
-pub(super) fn count(rows: &Path) -> u64 {
-    let home = rows.parent().unwrap_or(rows);
-    damaged(home).unwrap_or_default().last().map_or(0, |(number, _)| *number)
-}
-
-/// See [`super::engine::Maintenance::release_damaged`].
-pub(super) fn release(rows: &Path) {
-    // If this fails, the directory is only kept longer.
-    _ = File::create(rows.with_file_name(format!("{DAMAGED}{}", count(rows))).join(RELEASED));
 }
 
 /// Opens the rows of a data directory, and salvages them if they are damaged.
@@ -132,14 +118,11 @@ impl<'a> Salvage<'a> {
         tracing::error!(reason, "the store is damaged: recovering readable rows");
         // Nothing is deleted on a disk that cannot sync a new file.
         mark_damaged(&self.rows, reason)?;
-        let earlier = damaged(self.home)?;
+        let kept = damaged::next_path(self.home)?;
         // The salvage may need their space.
-        let mut released = earlier.iter().filter(|(_, path)| path.join(RELEASED).exists());
-        released.try_for_each(|(_, path)| remove(path))?;
+        damaged::released(self.home)?.iter().try_for_each(|path| remove(path))?;
         remove(&self.new)?;
         let salvaged = self.fill()?;
-        let number = earlier.last().map_or(0, |(number, _)| *number) + 1;
-        let kept = self.home.join(format!("{DAMAGED}{number}"));
         rename(&self.rows, &kept)?;
         sync_directory(self.home)?;
         rename(&self.new, &self.rows)?;
@@ -232,25 +215,6 @@ fn unless_damaged<T>(opened: Result<T, EngineError>, text: &str) -> Result<Optio
 fn whole() -> Vec<(Family, KeyRange)> {
     let copied = Family::ALL.into_iter().filter(|family| family.is_required());
     copied.map(|family| (family, KeyRange::all())).collect()
-}
-
-/// The name prefix of damaged directories.
-const DAMAGED: &str = "rows.damaged-";
-
-/// Returns the damaged directories that are kept, ordered by number.
-fn damaged(home: &Path) -> Result<Vec<(u64, PathBuf)>, EngineError> {
-    let failed = |error| EngineError::io(&error, &format!("list {}", home.display()));
-    let mut found = Vec::new();
-    for entry in fs::read_dir(home).map_err(failed)? {
-        let path = entry.map_err(failed)?.path();
-        let name = path.file_name().and_then(|name| name.to_str());
-        let number = name.and_then(|name| name.strip_prefix(DAMAGED)).map(str::parse);
-        if let Some(Ok(number)) = number {
-            found.push((number, path));
-        }
-    }
-    found.sort();
-    Ok(found)
 }
 
 /// Creates a directory with the same files as `from`. `SSTables` and WAL files are not rewritten,

@@ -1,0 +1,52 @@
+//! The damaged stores that salvages leave in a data directory, as `rows.damaged-N`.
+
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+
+use super::engine::EngineError;
+
+/// The name prefix of damaged stores.
+const PREFIX: &str = "rows.damaged-";
+
+/// The file that allows the deletion of a damaged store.
+const RELEASED: &str = "RECOVERED";
+
+/// Returns how often the rows in this directory have been salvaged.
+pub(super) fn count(rows: &Path) -> u64 {
+    let home = rows.parent().unwrap_or(rows);
+    list(home).unwrap_or_default().last().map_or(0, |(number, _)| *number)
+}
+
+/// See [`super::engine::Maintenance::release_damaged`].
+pub(super) fn release(rows: &Path) {
+    // If this fails, the directory is only kept longer.
+    _ = File::create(rows.with_file_name(format!("{PREFIX}{}", count(rows))).join(RELEASED));
+}
+
+/// Returns the path for the next damaged store.
+pub(super) fn next_path(home: &Path) -> Result<PathBuf, EngineError> {
+    let number = list(home)?.last().map_or(0, |(number, _)| *number) + 1;
+    Ok(home.join(format!("{PREFIX}{number}")))
+}
+
+/// Returns the damaged stores that may be deleted.
+pub(super) fn released(home: &Path) -> Result<Vec<PathBuf>, EngineError> {
+    let paths = list(home)?.into_iter().map(|(_, path)| path);
+    Ok(paths.filter(|path| path.join(RELEASED).exists()).collect())
+}
+
+/// Returns the damaged stores, ordered by number.
+fn list(home: &Path) -> Result<Vec<(u64, PathBuf)>, EngineError> {
+    let failed = |error| EngineError::io(&error, &format!("list {}", home.display()));
+    let mut found = Vec::new();
+    for entry in fs::read_dir(home).map_err(failed)? {
+        let path = entry.map_err(failed)?.path();
+        let name = path.file_name().and_then(|name| name.to_str());
+        let number = name.and_then(|name| name.strip_prefix(PREFIX)).map(str::parse);
+        if let Some(Ok(number)) = number {
+            found.push((number, path));
+        }
+    }
+    found.sort();
+    Ok(found)
+}
