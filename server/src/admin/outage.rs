@@ -1,62 +1,87 @@
-//! Summarizes in one sentence which nodes are down and which requests fail as a result.
+//! Summarizes an outage: which nodes are down, and which consistency levels still work.
+//!
+//! Invariant: a level is said to work only if it does for every read and write of the keyspace.
+//! Stand-ins and recovering replicas serve only some requests, so they are mentioned separately.
 
-use std::fmt::Write as _;
-use std::net::SocketAddr;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
 
-use schema::Member;
+use async_trait::async_trait;
+use futures::future::join_all;
+use ring::HostId;
+use schema::{KeyspaceEntry, Member};
+use serde::{Deserialize, Serialize};
+use tokio::time::timeout;
 use types::Consistency;
 
+use super::status::AdminState;
+use super::views::Views;
 use crate::coord::{ClusterView, Extent};
+use crate::reports::{Report, Reporter};
 
-/// The maximum number of down nodes that the summary names.
+/// The maximum number of nodes or keyspaces that the summary names in one list.
 const NAMED_MAX: usize = 3;
 
+/// How long the status waits for a node to say whether it is recovering.
+const RECOVERING_WAIT: Duration = Duration::from_millis(300);
+
+const ALL_WORK: &str = "every consistency level works";
+
+/// Whether a node is behind its fence, and so serves no reads.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Recovering(bool);
+
+impl Report for Recovering {
+    const NAME: &'static str = "recovering/1";
+    type Query = ();
+}
+
+#[async_trait]
+impl Reporter<Recovering> for Views {
+    async fn report(&self, (): ()) -> Result<Recovering, String> {
+        Ok(Recovering(self.anti_entropy.fence().is_up()))
+    }
+}
+
+/// Returns the live members that are recovering. They are asked only during an outage.
+pub(super) async fn recovering_members(state: &AdminState) -> BTreeSet<HostId> {
+    let Some(snapshot) = state.cluster.snapshot() else { return BTreeSet::new() };
+    let alive = state.cluster.alive();
+    let members = &snapshot.value.members;
+    let live: Vec<_> = members.iter().filter(|member| alive.contains(&member.host)).collect();
+    if live.len() == members.len() {
+        return BTreeSet::new();
+    }
+    let ask = async |member: &Member| {
+        let report = state.reports.request::<Recovering>(member, &());
+        let report = timeout(RECOVERING_WAIT, report).await;
+        matches!(report, Ok(Ok(Recovering(true)))).then_some(member.host)
+    };
+    let asked: Vec<_> = live.into_iter().map(ask).collect();
+    join_all(asked).await.into_iter().flatten().collect()
+}
+
 /// Describes the current outage. Returns `None` if all nodes are live.
-pub(super) fn outage(sight: ClusterView<'_>) -> Option<String> {
-    let members = &sight.snapshot.value.members;
-    let is_down = |member: &&Member| !sight.alive.contains(&member.host);
-    let mut down: Vec<SocketAddr> = members.iter().filter(is_down).map(|it| it.internode).collect();
-    down.sort_unstable();
+pub(super) fn outage(sight: ClusterView<'_>, recovering: &BTreeSet<HostId>) -> Option<String> {
+    let down = addresses(sight, |host| !sight.alive.contains(&host));
     if down.is_empty() {
         return None;
     }
+    let members = sight.snapshot.value.members.len();
     let are = if down.len() == 1 { "is" } else { "are" };
-    let mut text = format!("{} of {} nodes {are} down (", down.len(), members.len());
-    for (place, address) in down.iter().take(NAMED_MAX).enumerate() {
-        let comma = if place == 0 { "" } else { ", " };
-        write!(text, "{comma}{address}").expect("writing to a string does not fail");
+    let readable = sight.alive - recovering;
+    let effects = effects(ClusterView { alive: &readable, ..sight });
+    let mut sentences =
+        vec![format!("{} of {members} nodes {are} down ({}): {effects}", down.len(), few(&down))];
+    let recovering = addresses(sight, |host| recovering.contains(&host));
+    if !recovering.is_empty() {
+        sentences.push(format!("Recovering nodes ({}) count only for writes", few(&recovering)));
     }
-    text.push_str(if down.len() > NAMED_MAX { ", …): " } else { "): " });
-    let consequences = consequences(sight);
-    match consequences.as_slice() {
-        [] => text.push_str("no request fails"),
-        some => text.push_str(&some.join(", ")),
-    }
-    Some(text)
-}
-
-fn consequences(sight: ClusterView<'_>) -> Vec<String> {
-    let failing = sight.failing_levels();
-    let at = |wanted: Extent| {
-        let levels = failing.iter().filter(|(_, extent)| *extent == wanted);
-        levels.map(|(level, _)| *level).collect::<Vec<_>>()
-    };
-    let mut consequences = Vec::new();
-    consequences.extend(failure(&at(Extent::All), ""));
-    consequences.extend(failure(&at(Extent::Some), " for some rows"));
     if !has_majority(sight) {
-        consequences.push("the schema cannot change".to_owned());
+        sentences.push("Without a majority of the seeds, the schema cannot change".to_owned());
     }
-    consequences
-}
-
-fn failure(levels: &[Consistency], whom: &str) -> Option<String> {
-    let (last, others) = levels.split_last()?;
-    if others.is_empty() {
-        return Some(format!("{last} fails{whom}"));
-    }
-    let others = others.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
-    Some(format!("{others} and {last} fail{whom}"))
+    Some(sentences.join(". "))
 }
 
 /// Whether a majority of the seeds is live, which membership and schema changes require.
@@ -67,32 +92,114 @@ pub(super) fn has_majority(sight: ClusterView<'_>) -> bool {
     alive.count() >= seeds.majority()
 }
 
-#[cfg(test)]
-mod tests {
-    use std::collections::BTreeSet;
+/// What an outage means for a keyspace. The least affected keyspace sorts first.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct Effect {
+    failing_levels: usize,
+    text: String,
+}
 
-    use schema::Snapshot;
-    use schema::testing::member;
-
-    use super::*;
-    use crate::fixture::{create_table_with, metadata_of};
-
-    fn summary_of(down: &[u8]) -> Option<String> {
-        let table = create_table_with(|spec| spec.sloppy_quorum = Some(false));
-        let snapshot = Snapshot::new(metadata_of(&[1, 2, 3].map(member), &[table])).unwrap();
-        let alive = (1..=3).filter(|it| !down.contains(it)).map(|it| member(it).host);
-        let alive: BTreeSet<_> = alive.collect();
-        outage(ClusterView { snapshot: &snapshot, alive: &alive, me: member(1).host })
+/// Describes the effect on all keyspaces with tables, and names them if it differs between them.
+fn effects(sight: ClusterView<'_>) -> String {
+    let mut known = BTreeMap::new();
+    let mut keyspaces: BTreeMap<Effect, Vec<String>> = BTreeMap::new();
+    for entry in sight.snapshot.keyspaces.values().filter(|entry| !entry.tables.is_empty()) {
+        let is_sloppy = entry.tables.values().any(|table| table.sloppy_quorum);
+        // Many keyspaces may share a placement, which is checked only once.
+        let effect = known
+            .entry((Arc::as_ptr(&entry.placement), is_sloppy))
+            .or_insert_with(|| effect_on(sight, entry, is_sloppy));
+        keyspaces.entry(effect.clone()).or_default().push(entry.keyspace.name.clone());
     }
+    if keyspaces.len() <= 1 {
+        return keyspaces.into_keys().next().map_or(ALL_WORK.to_owned(), |effect| effect.text);
+    }
+    let sentences = keyspaces.iter().map(|(effect, names)| {
+        let plural = if names.len() == 1 { "" } else { "s" };
+        format!("keyspace{plural} {}: {}", few(names), effect.text)
+    });
+    format!("in {}", sentences.collect::<Vec<_>>().join(". In "))
+}
 
-    #[test]
-    fn the_summary_names_down_nodes_and_failing_levels() {
-        assert_eq!(summary_of(&[]), None);
-        assert_eq!(summary_of(&[2]).unwrap(), "1 of 3 nodes is down (127.0.0.2:7000): ALL fails");
-        assert_eq!(
-            summary_of(&[2, 3]).unwrap(),
-            "2 of 3 nodes are down (127.0.0.2:7000, 127.0.0.3:7000): QUORUM and ALL fail, \
-             the schema cannot change"
-        );
+/// `is_sloppy` says whether the keyspace has a table with `sloppy_quorum`.
+fn effect_on(sight: ClusterView<'_>, entry: &KeyspaceEntry, is_sloppy: bool) -> Effect {
+    let mut working = Vec::new();
+    let mut partial = Vec::new();
+    let mut failing = Vec::new();
+    let mut with_stand_ins = Vec::new();
+    for level in sight.usual_levels(entry) {
+        let name = match sight.snapshot.member(sight.me) {
+            Some(me) if level.is_local() => format!("{level} in {}", me.datacenter),
+            _ => level.to_string(),
+        };
+        let extent = sight.extent_of_failure(entry, level, false);
+        if is_sloppy && extent.is_some() && sight.extent_of_failure(entry, level, true).is_none() {
+            with_stand_ins.push(name.clone());
+        }
+        match extent {
+            None => working.push(name),
+            Some(Extent::Some) => partial.push(name),
+            Some(Extent::All) => failing.push(name),
+        }
+    }
+    let failing_levels = partial.len() + failing.len();
+    if failing_levels == 0 {
+        return Effect { failing_levels, text: ALL_WORK.to_owned() };
+    }
+    if working.len() > 1 {
+        // Every other level implies it.
+        working.retain(|name| *name != Consistency::One.to_string());
+    }
+    let mut text = clauses(&working, &partial, &failing);
+    if !with_stand_ins.is_empty() {
+        let levels = listed(&with_stand_ins);
+        text = format!("{text}; with sloppy_quorum, stand-ins still accept writes at {levels}");
+    }
+    Effect { failing_levels, text }
+}
+
+/// Says which levels work for all rows, for some and for none. The last clause calls them
+/// consistency levels, because a bare "ALL" reads as "everything".
+fn clauses(working: &[String], partial: &[String], failing: &[String]) -> String {
+    let follows_working = !working.is_empty() && partial.is_empty();
+    let fails =
+        if follows_working { ["does not", "do not"] } else { ["does not work", "do not work"] };
+    let mut groups = vec![
+        (working, ["works", "work"]),
+        (partial, ["works only for some rows", "work only for some rows"]),
+        (failing, fails),
+    ];
+    groups.retain(|(levels, _)| !levels.is_empty());
+    let clauses = groups.iter().enumerate().map(|(place, (levels, verbs))| {
+        let number = usize::from(levels.len() > 1);
+        let is_last = place + 1 == groups.len();
+        let noun = if is_last { ["consistency level ", "consistency levels "][number] } else { "" };
+        format!("{noun}{} {}", listed(levels), verbs[number])
+    });
+    clauses.collect::<Vec<_>>().join("; ")
+}
+
+/// Returns the internode addresses of some members, in order.
+fn addresses(sight: ClusterView<'_>, is_wanted: impl Fn(HostId) -> bool) -> Vec<String> {
+    let members = sight.snapshot.value.members.iter().filter(|member| is_wanted(member.host));
+    let mut addresses: Vec<_> = members.map(|member| member.internode).collect();
+    addresses.sort_unstable();
+    addresses.iter().map(ToString::to_string).collect()
+}
+
+/// Returns "a, b, c, …".
+fn few(names: &[String]) -> String {
+    let more = if names.len() > NAMED_MAX { ", …" } else { "" };
+    format!("{}{more}", names[..names.len().min(NAMED_MAX)].join(", "))
+}
+
+/// Returns "a, b and c".
+fn listed(names: &[String]) -> String {
+    match names {
+        [others @ .., last] if !others.is_empty() => format!("{} and {last}", others.join(", ")),
+        _ => names.concat(),
     }
 }
+
+#[cfg(test)]
+mod tests;

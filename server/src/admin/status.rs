@@ -5,11 +5,13 @@ use std::sync::Arc;
 
 use api::{MemberStatus, RingPartition, Status};
 use arc_swap::ArcSwap;
+use futures::future::join;
+use ring::HostId;
 use schema::{DataShares, SchemaLimits, Snapshot};
 
 use super::guard::AllowedHosts;
 use super::moves;
-use super::outage::outage;
+use super::outage::{outage, recovering_members};
 use crate::auth::{Audit, Clients, Logins, Security};
 use crate::backup::{Backups, Restore};
 use crate::clock::{Clock, Random};
@@ -120,13 +122,18 @@ impl AdminState {
 
     /// Returns this node's view of the cluster.
     pub fn status(&self) -> Status {
+        self.status_given(&BTreeSet::new())
+    }
+
+    /// `recovering` has the members that are known to be recovering.
+    fn status_given(&self, recovering: &BTreeSet<HostId>) -> Status {
         let snapshot = self.cluster.snapshot();
         let store_identity = self.commits.store_identity();
         let unready = self.unready_reason();
         let space = self.engine.maintenance().space().ok();
         let skews = self.skews.all().into_iter();
         let refused = self.cluster.refusals().recent(self.clock.now());
-        let problems = snapshot.as_ref().map_or(Vec::new(), |s| self.problems(s));
+        let problems = snapshot.as_ref().map_or(Vec::new(), |s| self.problems(s, recovering));
         Status {
             cluster: snapshot.as_ref().map_or(String::new(), |s| s.value.name.clone()),
             cluster_id: snapshot.as_ref().map(|s| s.value.cluster_id.to_string()),
@@ -154,9 +161,10 @@ impl AdminState {
     }
 
     /// Like [`Self::status`], but also asks the nodes that moves wait for what holds them up.
+    /// During an outage, it asks the live nodes whether they serve reads.
     pub async fn status_with_obstacles(&self) -> Status {
-        let obstacles = moves::obstacles(self).await;
-        let mut status = self.status();
+        let (obstacles, recovering) = join(moves::obstacles(self), recovering_members(self)).await;
+        let mut status = self.status_given(&recovering);
         if !status.moves.is_empty() {
             status.moves.extend(obstacles);
         }
@@ -174,9 +182,9 @@ impl AdminState {
         members.into_iter().chain(self.differing_conflicts(snapshot)).collect()
     }
 
-    fn problems(&self, snapshot: &Snapshot) -> Vec<String> {
+    fn problems(&self, snapshot: &Snapshot, recovering: &BTreeSet<HostId>) -> Vec<String> {
         let (alive, me) = (self.cluster.alive(), self.cluster.me());
-        let outage = outage(ClusterView { snapshot, alive: &alive, me });
+        let outage = outage(ClusterView { snapshot, alive: &alive, me }, recovering);
         let settings = MembershipWarnings::of(&self.cluster, &snapshot.value).on_settings();
         let remarks =
             self.remarks(snapshot).into_iter().chain(settings).chain(small_racks(snapshot));

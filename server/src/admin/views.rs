@@ -55,6 +55,7 @@ impl Views {
         views.reports.register::<EventsReport>(&views);
         views.reports.register::<super::restore::OccupiedTables>(&views);
         views.reports.register::<super::moves::Obstacles>(&views);
+        views.reports.register::<super::outage::Recovering>(&views);
         views.reports.register::<crate::membership::reports::Downtime>(&views);
         views
     }

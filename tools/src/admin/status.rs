@@ -252,7 +252,7 @@ mod tests {
     const ANSWER: &str = r#"{
         "cluster": "starling", "cluster_id": "c1", "epoch": 12, "formed": true, "ready": true,
         "reason": "", "version": "0.1.0", "host_id": "h1", "store_id": "s1",
-        "problems": ["1 of 2 nodes is down (127.0.0.2:7000): ALL fails"],
+        "problems": ["1 of 2 nodes is down (127.0.0.2:7000): ONE works"],
         "moves": ["127.0.0.1:7000 has 1 of 2 copies"],
         "fenced": false, "digest": "unknown to the command",
         "members": [
@@ -273,7 +273,7 @@ cluster  starling, formed, epoch 12, id c1
 seeds    127.0.0.1:7000
 asked    127.0.0.1:7000, version 0.1.0
          ready
-         1 of 2 nodes is down (127.0.0.2:7000): ALL fails
+         1 of 2 nodes is down (127.0.0.2:7000): ONE works
          127.0.0.2:7000 is down since 1970-01-02 00:01:01 UTC
          127.0.0.1:7000 has 1 of 2 copies
 
@@ -296,7 +296,7 @@ seeds    127.0.0.1:7000
 asked    127.0.0.1:7000, version 0.1.0
          ready
          1 of 2 nodes is down (127.0.0.2:7000):
-           ALL fails
+           ONE works
          127.0.0.2:7000 is down since 1970-01-02
            00:01:01 UTC
          127.0.0.1:7000 has 1 of 2 copies

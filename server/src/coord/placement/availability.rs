@@ -20,12 +20,12 @@ pub struct ClusterView<'a> {
     pub me: HostId,
 }
 
-/// How much of the data is unavailable at a consistency level.
+/// How much of a keyspace is unavailable at a consistency level.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Extent {
     /// The rows of some ring partitions.
     Some,
-    /// Every row of at least one keyspace.
+    /// Every row.
     All,
 }
 
@@ -63,57 +63,28 @@ impl<'a> ClusterView<'a> {
         self.snapshot.ring.partitions().iter().all(fails) && self.snapshot.value.is_settled()
     }
 
-    /// Returns the levels at which this node's clients get errors because too many replicas are
-    /// down.
-    pub fn failing_levels(&self) -> Vec<(Consistency, Extent)> {
-        let datacenters: BTreeSet<&str> =
-            self.snapshot.value.members.iter().map(|member| member.datacenter.as_str()).collect();
-        let levels: &[Consistency] = if datacenters.len() > 1 {
-            &[
-                Consistency::One,
-                Consistency::LocalQuorum,
-                Consistency::Quorum,
-                Consistency::EachQuorum,
-                Consistency::All,
-            ]
+    /// Returns the levels that this node's clients are likely to use in a keyspace, weakest first.
+    pub fn usual_levels(&self, entry: &KeyspaceEntry) -> Vec<Consistency> {
+        use Consistency::{All, EachQuorum, LocalQuorum, One, Quorum};
+        let here = self.datacenter(self.me);
+        if self.snapshot.value.members.iter().all(|member| member.datacenter == here) {
+            vec![One, Quorum, All]
+        } else if self.can_never_meet(&entry.keyspace.name, LocalQuorum) {
+            vec![One, Quorum, EachQuorum, All]
         } else {
-            &[Consistency::One, Consistency::Quorum, Consistency::All]
-        };
-        let kinds = self.kinds_of_tables();
-        let failing = levels.iter().filter_map(|level| {
-            let extents = kinds.iter().filter_map(|(entry, is_sloppy)| {
-                self.extent_of_failure(entry, *level, allows_stand_ins(*level, *is_sloppy))
-            });
-            let worst = extents.max_by_key(|extent| *extent == Extent::All)?;
-            Some((*level, worst))
-        });
-        failing.collect()
-    }
-
-    /// Returns one keyspace for each combination of replication strategy and `sloppy_quorum` in
-    /// use. Many tables may share a combination, and it is checked only once.
-    fn kinds_of_tables(&self) -> Vec<(&'a KeyspaceEntry, bool)> {
-        let mut kinds: Vec<(&KeyspaceEntry, bool)> = Vec::new();
-        for entry in self.snapshot.keyspaces.values() {
-            for table in entry.tables.values() {
-                let is_known = |(known, is_sloppy): &(&KeyspaceEntry, bool)| {
-                    known.keyspace.strategy == entry.keyspace.strategy
-                        && *is_sloppy == table.sloppy_quorum
-                };
-                if !kinds.iter().any(is_known) {
-                    kinds.push((entry, table.sloppy_quorum));
-                }
-            }
+            vec![One, LocalQuorum, Quorum, EachQuorum, All]
         }
-        kinds
     }
 
-    fn extent_of_failure(
+    /// Returns for how much of a keyspace too few replicas are live for `level`, or `None` if it
+    /// works for all rows. `is_sloppy` is the table's `sloppy_quorum`.
+    pub fn extent_of_failure(
         &self,
         entry: &KeyspaceEntry,
         level: Consistency,
         is_sloppy: bool,
     ) -> Option<Extent> {
+        let is_sloppy = allows_stand_ins(level, is_sloppy);
         let partitions = self.snapshot.ring.partitions();
         let fails = |partition: &PartitionId| {
             let (_, tally) =
@@ -163,7 +134,11 @@ mod tests {
         let hosts = snapshot.value.members.iter().map(|member| member.host);
         let is_down = |host: &HostId| down.iter().any(|it| member(*it).host == *host);
         let alive = hosts.filter(|host| !is_down(host)).collect();
-        ClusterView { snapshot, alive: &alive, me: member(1).host }.failing_levels()
+        let view = ClusterView { snapshot, alive: &alive, me: member(1).host };
+        let entry = &snapshot.keyspaces["app"];
+        let is_sloppy = entry.tables["t"].sloppy_quorum;
+        let failure = |level| Some((level, view.extent_of_failure(entry, level, is_sloppy)?));
+        view.usual_levels(entry).into_iter().filter_map(failure).collect()
     }
 
     #[test]
