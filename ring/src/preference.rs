@@ -41,13 +41,20 @@ impl ReplicaLists {
     ///
     /// Cost: one short walk per partition.
     pub fn new(ring: &Ring, strategy: Strategy) -> Self {
-        let first = ring.partition_of(Token::MIN);
-        let sites = Sites::of(ring.walk_from(first));
+        Self::skipping(ring, strategy, &[])
+    }
+
+    /// Like [`Self::new`], but each walk passes over the nodes in `skipped`.
+    pub fn skipping(ring: &Ring, strategy: Strategy, skipped: &[HostId]) -> Self {
+        let walk_from = |partition: PartitionId| {
+            ring.walk_from(partition).filter(move |node| !skipped.contains(&node.host))
+        };
+        let sites = Sites::of(walk_from(ring.partition_of(Token::MIN)));
         let datacenters: Vec<&str> = sites.names().collect();
         let chosen: Vec<&Node> = ring
             .partitions()
             .iter()
-            .flat_map(|partition| strategy.choose(&sites, ring.walk_from(partition)))
+            .flat_map(|partition| strategy.choose(&sites, walk_from(partition)))
             .collect();
         let place = |node: &&Node| {
             let found = datacenters.binary_search(&node.datacenter.as_str());

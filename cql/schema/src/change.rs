@@ -316,7 +316,7 @@ impl InitialMetadata {
             claim_spread: self.claim_spread,
             nodes_min: self.nodes_min,
             members: vec![self.member.clone()],
-            layouts: vec![Layout { owners: vec![owners], strategies: BTreeMap::new() }],
+            layouts: vec![Layout::new(vec![owners])],
             partition_states: vec![PartitionState::default(); self.partitions as usize],
             weights: BTreeMap::new(),
             leaving: BTreeMap::new(),
@@ -562,6 +562,7 @@ fn create_keyspace(
     }
     has_datacenters(next, &keyspace.name, &keyspace.strategy)?;
     next.schema_mut().keyspaces.insert(keyspace.name.clone(), keyspace.clone());
+    moves::place_without_lost(next, &keyspace.name);
     Ok(())
 }
 
@@ -574,7 +575,10 @@ fn drop_keyspace(
     if dropped.is_none() && !if_exists {
         return Err(ChangeError::NoKeyspace { keyspace: name.to_owned() });
     }
-    next.layouts.iter_mut().for_each(|layout| drop(layout.strategies.remove(name)));
+    for layout in &mut next.layouts {
+        layout.strategies.remove(name);
+        layout.skipped.remove(name);
+    }
     moves::advance_moves(next);
     Ok(())
 }

@@ -26,6 +26,10 @@ pub struct Layout {
     pub owners: Vec<DatacenterOwners>,
     /// The strategies in this layout of keyspaces whose strategy has since been altered.
     pub strategies: BTreeMap<String, Strategy>,
+    /// The owners that are no replicas of a keyspace, because they were lost before it was created.
+    /// The goal has none. Metadata format 13 stores them apart from the layout.
+    #[serde(skip)]
+    pub skipped: BTreeMap<String, Vec<HostId>>,
 }
 
 /// The owners of all ring partitions in one data center.
@@ -63,6 +67,19 @@ pub enum Leaving {
 }
 
 impl Layout {
+    /// Creates a layout in which every keyspace has its current strategy.
+    pub(super) fn new(owners: Vec<DatacenterOwners>) -> Self {
+        Self { owners, strategies: BTreeMap::new(), skipped: BTreeMap::new() }
+    }
+
+    /// Returns how this layout places a keyspace whose current strategy is `current`.
+    fn rule<'a>(&'a self, keyspace: &str, current: &'a Strategy) -> PlacementRule<'a> {
+        PlacementRule {
+            strategy: self.strategies.get(keyspace).unwrap_or(current),
+            skipped: self.skipped.get(keyspace).map_or(&[][..], Vec::as_slice),
+        }
+    }
+
     /// Returns the owner of a ring partition in a data center. `is_in` tests whether a host is in
     /// that data center.
     pub(super) fn owner(
@@ -89,12 +106,19 @@ impl Layout {
     }
 }
 
+/// What determines a keyspace's replica sets on the ring of one layout.
+#[derive(PartialEq, Eq)]
+struct PlacementRule<'a> {
+    strategy: &'a Strategy,
+    skipped: &'a [HostId],
+}
+
 /// The replica placement of all keyspaces.
 #[derive(Debug)]
 pub(super) struct KeyspacePlacements {
     /// The ring of each layout.
     pub(super) rings: Vec<Arc<Ring>>,
-    /// The placements by keyspace name. Keyspaces with equal strategies share one.
+    /// The placements by keyspace name. Keyspaces with equal rules share one.
     pub(super) placements: BTreeMap<String, Arc<Placement>>,
     /// The same placements without duplicates.
     pub(super) distinct: Vec<Arc<Placement>>,
@@ -115,18 +139,15 @@ impl KeyspacePlacements {
         };
         let rings = value.layouts.iter().map(ring).collect::<Result<Vec<_>, _>>()?;
         let mut placing = Self { rings, placements: BTreeMap::new(), distinct: Vec::new() };
-        let mut known: Vec<(Vec<&Strategy>, Arc<Placement>)> = Vec::new();
+        let mut known: Vec<(Vec<PlacementRule<'_>>, Arc<Placement>)> = Vec::new();
         for (name, keyspace) in &value.schema.keyspaces {
-            let strategies: Vec<&Strategy> = value
-                .layouts
-                .iter()
-                .map(|layout| layout.strategies.get(name).unwrap_or(&keyspace.strategy))
-                .collect();
-            let placement = known.iter().find(|(others, _)| *others == strategies);
+            let rules: Vec<PlacementRule<'_>> =
+                value.layouts.iter().map(|layout| layout.rule(name, &keyspace.strategy)).collect();
+            let placement = known.iter().find(|(others, _)| *others == rules);
             let placement = placement.map(|(_, placement)| Arc::clone(placement));
             let placement = placement.unwrap_or_else(|| {
-                let placement = Arc::new(placing.state(value, &strategies));
-                known.push((strategies, Arc::clone(&placement)));
+                let placement = Arc::new(placing.state(value, &rules));
+                known.push((rules, Arc::clone(&placement)));
                 placing.distinct.push(Arc::clone(&placement));
                 placement
             });
@@ -135,9 +156,10 @@ impl KeyspacePlacements {
         Ok(placing)
     }
 
-    fn state(&self, value: &ClusterMetadata, strategies: &[&Strategy]) -> Placement {
-        let lists = self.rings.iter().zip(strategies);
-        let lists = lists.map(|(ring, strategy)| ReplicaLists::new(ring, (*strategy).clone()));
+    fn state(&self, value: &ClusterMetadata, rules: &[PlacementRule<'_>]) -> Placement {
+        let lists = self.rings.iter().zip(rules);
+        let lists = lists
+            .map(|(ring, rule)| ReplicaLists::skipping(ring, rule.strategy.clone(), rule.skipped));
         let lists: Vec<_> = lists.map(Arc::new).collect();
         let held_by = value
             .partition_states

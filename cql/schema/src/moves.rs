@@ -21,7 +21,7 @@ mod owners;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use ring::{HostId, Node, PartitionId, Placement, RingChange, StoreId, Strategy};
+use ring::{HostId, Node, PartitionId, Placement, ReplicaLists, RingChange, StoreId, Strategy};
 use uuid::Uuid;
 
 use self::owners::{claim_ring, owners};
@@ -76,7 +76,11 @@ impl ClusterMetadata {
     /// they have its writes at `LOCAL_QUORUM`. Replicas that were given up do not count.
     pub fn blocking_losses(&self, placement: &Placement, partition: PartitionId) -> Vec<HostId> {
         let Some(old) = placement.counted(partition).next() else { return Vec::new() };
-        let counted = old.located(partition).filter(|(host, _)| !self.is_given_up(*host));
+        self.blocking_losses_in(old, partition)
+    }
+
+    fn blocking_losses_in(&self, lists: &ReplicaLists, partition: PartitionId) -> Vec<HostId> {
+        let counted = lists.located(partition).filter(|(host, _)| !self.is_given_up(*host));
         let blocks = |(host, datacenter): &(HostId, &str)| {
             let near = || counted.clone().filter(|(_, it)| it == datacenter);
             let lost = near().filter(|(other, _)| self.is_lost(*other));
@@ -144,7 +148,7 @@ pub(super) fn plan(
         return Err(ChangeError::NoOwnersLeft);
     }
     if next.layouts.last().is_none_or(|goal| goal.owners != owners) {
-        next.layouts.push(Layout { owners, strategies: BTreeMap::new() });
+        next.layouts.push(Layout::new(owners));
     }
     advance_moves(next);
     is_bounded(next)
@@ -162,9 +166,31 @@ pub(super) fn replicate(
         layout.strategies.entry(name.to_owned()).or_insert_with(|| before.clone());
     }
     let owners = next.layouts.last().map_or(Vec::new(), |goal| goal.owners.clone());
-    next.layouts.push(Layout { owners, strategies: BTreeMap::new() });
+    next.layouts.push(Layout::new(owners));
     advance_moves(next);
     is_bounded(next)
+}
+
+/// Places a new keyspace without the lost members, if their loss would otherwise block a move. They
+/// then never acknowledge a write of that keyspace, even if they return, so no move needs them.
+pub(super) fn place_without_lost(next: &mut ClusterMetadata, keyspace: &str) {
+    let lost: Vec<HostId> =
+        next.leaving.keys().copied().filter(|host| next.is_lost(*host)).collect();
+    if lost.is_empty() {
+        return;
+    }
+    let placing = next.placing();
+    let placement = &placing.placements[keyspace];
+    let is_blocked = |partition: PartitionId| {
+        let mut counted = placement.counted(partition);
+        counted.any(|lists| !next.blocking_losses_in(lists, partition).is_empty())
+    };
+    if placing.rings[0].partitions().iter().any(is_blocked) {
+        let goal = usize::from(next.goal());
+        for layout in &mut next.layouts[..goal] {
+            layout.skipped.insert(keyspace.to_owned(), lost.clone());
+        }
+    }
 }
 
 fn is_bounded(next: &ClusterMetadata) -> Result<(), ChangeError> {
@@ -300,7 +326,7 @@ pub(super) fn leave_without_rebalance(
     for (at, owner) in own.hosts.iter_mut().enumerate().filter(|(_, owner)| **owner == host) {
         *owner = *stays_after(at).ok_or(ChangeError::NoOwnersLeft)?;
     }
-    next.layouts.push(Layout { owners, strategies: BTreeMap::new() });
+    next.layouts.push(Layout::new(owners));
     needs_fewer(next);
     advance_moves(next);
     is_bounded(next)
@@ -585,7 +611,7 @@ pub(super) fn join_in_order(
     for known in owners.iter_mut().filter(|it| it.datacenter.as_ref() == Some(&member.datacenter)) {
         known.hosts = ranks.iter().map(|rank| ranked[rank].host).collect();
     }
-    next.layouts.push(Layout { owners, strategies: BTreeMap::new() });
+    next.layouts.push(Layout::new(owners));
     advance_moves(next);
     is_bounded(next)
 }

@@ -151,7 +151,7 @@ pub(super) fn hand_over(next: &mut ClusterMetadata, host: HostId) -> bool {
     for owner in owners.iter_mut().flat_map(|it| &mut it.hosts).filter(|it| **it == host) {
         *owner = new.host;
     }
-    next.layouts.push(Layout { owners, strategies: BTreeMap::new() });
+    next.layouts.push(Layout::new(owners));
     true
 }
 

@@ -20,6 +20,7 @@
 //!    compact tables
 //! 12 adds the members' names and replacements, after the fields of version 11, and any change
 //!    of the acceptors
+//! 13 adds the owners that each layout skips for a keyspace, after the fields of version 12
 //! ```
 //!
 //! Metadata is written in the oldest version, from 3 on, that can represent it. Nodes of earlier
@@ -47,7 +48,10 @@ use super::value::{ClusterMetadata, Member, Secrets};
 use super::wait::Waits;
 
 /// The newest format version.
-pub const FORMAT: u8 = 12;
+pub const FORMAT: u8 = 13;
+
+/// The newest format version without skipped owners.
+const WITHOUT_SKIPPED: u8 = 12;
 
 /// The newest format version without names and replacements.
 const WITHOUT_REPLACEMENTS: u8 = 11;
@@ -98,8 +102,11 @@ impl ClusterMetadata {
         let (indexes, identities) = (StoredIndexes::of(&self.schema), &self.access.identities);
         let eighth = || (fourth(), self.access.as_ref(), &indexes, identities);
         let eleventh = || (eighth(), &self.change_logs, StoredViews::of(&self.schema), &self.waits);
-        let bytes = if self.needs_replacements_format() {
-            postcard::to_stdvec(&(FORMAT, eleventh(), &self.replacements))
+        let bytes = if self.skips_owners() {
+            let skipped: Vec<_> = self.layouts.iter().map(|layout| &layout.skipped).collect();
+            postcard::to_stdvec(&(FORMAT, eleventh(), &self.replacements, skipped))
+        } else if self.needs_replacements_format() {
+            postcard::to_stdvec(&(WITHOUT_SKIPPED, eleventh(), &self.replacements))
         } else if self.needs_views_format() {
             postcard::to_stdvec(&(WITHOUT_REPLACEMENTS, eleventh()))
         } else if self.access.has_backup_grants() {
@@ -120,6 +127,11 @@ impl ClusterMetadata {
             postcard::to_stdvec(&(WITHOUT_ROLES, fourth()))
         };
         bytes.expect("serializing to a Vec cannot fail").into()
+    }
+
+    /// Whether a layout skips owners. That needs format 13, which release 0.1.7 cannot read.
+    pub fn skips_owners(&self) -> bool {
+        self.layouts.iter().any(|layout| !layout.skipped.is_empty())
     }
 
     /// Whether the metadata needs format 12, which releases before 0.1.6 cannot read.
@@ -168,7 +180,10 @@ impl ClusterMetadata {
         let malformed = || DecodeError::Malformed { len: bytes.len() };
         let (&format, rest) = bytes.split_first().ok_or_else(malformed)?;
         let value = match format {
-            FORMAT => whole(rest).and_then(|(eleventh, replacements)| {
+            FORMAT => whole(rest).and_then(|(eleventh, replacements, skipped)| {
+                with_skipped(Self { replacements, ..with_views(eleventh)? }, skipped)
+            }),
+            WITHOUT_SKIPPED => whole(rest).and_then(|(eleventh, replacements)| {
                 Some(Self { replacements, ..with_views(eleventh)? })
             }),
             WITHOUT_REPLACEMENTS => whole(rest).and_then(with_views),
@@ -190,6 +205,20 @@ impl ClusterMetadata {
         };
         value.ok_or_else(malformed)
     }
+}
+
+/// Adds the field of format 13, which has an entry for each layout. Returns `None` if it does not.
+fn with_skipped(
+    mut value: ClusterMetadata,
+    skipped: Vec<BTreeMap<String, Vec<HostId>>>,
+) -> Option<ClusterMetadata> {
+    if skipped.len() != value.layouts.len() {
+        return None;
+    }
+    for (layout, skipped) in value.layouts.iter_mut().zip(skipped) {
+        layout.skipped = skipped;
+    }
+    Some(value)
 }
 
 /// Builds the metadata from the fields of format 11. Returns `None` if they are inconsistent.
@@ -315,7 +344,7 @@ impl Owners for Vec<HostId> {
         let only = datacenters.first().filter(|_| datacenters.len() == 1);
         let partition_states = vec![PartitionState::default(); self.len()];
         let owners = DatacenterOwners { datacenter: only.map(ToString::to_string), hosts: self };
-        let layout = Layout { owners: vec![owners], strategies: BTreeMap::new() };
+        let layout = Layout::new(vec![owners]);
         Plans {
             layouts: vec![layout],
             partition_states,

@@ -9,6 +9,7 @@
 use std::collections::BTreeMap;
 
 use ring::HostId;
+use schema::ClusterMetadata;
 
 use super::{Cluster, TRACKED_MAX};
 
@@ -106,6 +107,14 @@ impl Cluster {
         host == self.me || self.features.load().get(&host).is_some_and(|it| it.contains(feature))
     }
 
+    /// Whether all members of `value` are known to support a feature. A lost member may never
+    /// announce anything again, so it counts only if it is known to lack the feature.
+    pub fn all_support(&self, value: &ClusterMetadata, feature: Feature) -> bool {
+        let mut hosts = value.members.iter().map(|member| member.host);
+        hosts.all(|host| value.is_lost(host) || self.supports(host, feature))
+            && !self.any_member_lacks(feature)
+    }
+
     /// Whether a member is known to lack a feature.
     ///
     /// A member that has been down since this node started does not count. Otherwise a restart
@@ -148,6 +157,18 @@ mod tests {
                 assert_eq!(cluster.any_member_lacks(feature), !is_supported);
             }
         }
+    }
+
+    #[test]
+    fn only_a_lost_member_may_have_unknown_features() {
+        let cluster = Cluster::new(member(1).host);
+        let mut value = metadata_of(&[member(1), member(2)], &[]);
+        cluster.install(Snapshot::new(value.clone()).unwrap());
+        assert!(!cluster.all_support(&value, Feature::Release018));
+        value.leaving.insert(member(2).host, schema::Leaving::Lost { accepts_loss: false });
+        assert!(cluster.all_support(&value, Feature::Release018));
+        cluster.note_features(member(2).host, announced(&BASE_KEYS));
+        assert!(!cluster.all_support(&value, Feature::Release018));
     }
 
     #[test]

@@ -6,9 +6,10 @@ use std::process::Command;
 use anyhow::{Result, ensure};
 use harness::changes::Consumer;
 use harness::cluster::{READY_LIMIT, settle};
+use harness::cql::simple_keyspace;
 use harness::{Cluster, Consistency, Reply, admin, place, wait};
 
-use super::{PREVIOUS, cluster_of, released, start_and_wait};
+use super::{PREVIOUS, cluster_of, released, restart_with, start_and_wait};
 
 const QUEUE: &str =
     "CREATE TABLE app.queue (k int, c int, PRIMARY KEY (k, c)) WITH conflict = 'lww'";
@@ -47,6 +48,31 @@ fn every_kind_of_request_works_beside_the_previous_release() -> Result<()> {
         follow_changes(&cluster)?;
         update_without_a_context(&cluster, upgraded == 2)?;
     }
+    cluster.finish()
+}
+
+#[test]
+fn a_removal_that_the_previous_release_has_blocked_ends_as_advised() -> Result<()> {
+    let (previous, _directory) = released(PREVIOUS)?;
+    let builder = cluster_of(&previous).nodes(4).seeds(1).set("cluster.partitions=16");
+    let mut cluster = builder.start_app(&["CREATE TABLE app.t (k int PRIMARY KEY)"])?;
+    let mut client = cluster.node(0).client()?;
+    (0..30).try_for_each(|k| client.run(&format!("INSERT INTO app.t (k) VALUES ({k})")))?;
+    let lost = cluster.addresses()[3].to_string();
+    // The second node that is down keeps the removal from ending at once.
+    (2..4).try_for_each(|node| cluster.take_down(node))?;
+    cluster.command(0, &["remove", &lost])?;
+    client.run(&simple_keyspace("lone", 1))?;
+    start_and_wait(&mut cluster, 2)?;
+
+    restart_with(&mut cluster, 0, &place::binary()?)?;
+    let refusal = cluster.node(0).client()?.refusal(&simple_keyspace("second", 1))?;
+    ensure!(refusal.message.contains("would block the removal"), "{refusal:?}");
+    let advice = cluster.advice(0, "remove")?;
+    ensure!(advice.to_string().contains("--accept-loss"), "{advice}");
+    advice.follow()?;
+    cluster.wait_settled(3)?;
+    cluster.expect_rows("SELECT k FROM app.t", 0..30)?;
     cluster.finish()
 }
 

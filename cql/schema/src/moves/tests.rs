@@ -1,3 +1,4 @@
+mod new_keyspace;
 mod racks;
 
 use std::collections::BTreeMap;
