@@ -271,6 +271,8 @@ planted_bugs! {
     DeleteCountsStandIns = "delete_counts_stand_ins",
     /// A node that reaches no peer after a clean stop keeps its writer id.
     KeepWriterAlone = "keep_writer_alone",
+    /// A seed that has lost its metadata forms a second cluster.
+    FormAgain = "form_again",
     /// A write to a merge table takes only the version vector of the row that it has read.
     VectorWithoutCells = "vector_without_cells",
     /// All cells of a statement get the same dot.

@@ -16,6 +16,7 @@ mod alone;
 pub mod clock_probes;
 pub mod gossip;
 pub mod liveness;
+mod lost_metadata;
 pub mod notary;
 mod old_copy;
 mod registration;
@@ -39,6 +40,7 @@ use schema::access::Stage;
 use schema::{InitialMetadata, Member, MetadataChange, PeerMetadata, Secret, Secrets};
 use tokio::time::Instant;
 
+pub use self::lost_metadata::keep_peer_mark;
 pub use self::remarks::MembershipWarnings;
 use self::replacement::Predecessor;
 pub use self::replacement::ReplacementSettings;
@@ -54,6 +56,7 @@ use crate::replica::Fence;
 use crate::reports::Reports;
 use crate::store::commit::CommitHandle;
 use crate::store::engine::Engine;
+use crate::store::peer_mark::PeerMark;
 use crate::store::records::joined::{NoteJoined, has_joined};
 
 /// The timeout of a request to a seed.
@@ -90,6 +93,8 @@ pub struct Membership {
     pub commits: CommitHandle,
     /// The storage engine, which records whether this node has ever joined.
     pub engine: Arc<dyn Engine>,
+    /// Records whether this node's cluster has other members.
+    pub peer_mark: Arc<PeerMark>,
     /// Keeps the store from serving until its peers have been asked whether it was rolled back.
     pub fence: Arc<Fence>,
     /// Checks the places that peers present.
@@ -446,6 +451,9 @@ impl Membership {
         let Some(turn) = stores.keys().position(|store| *store == mine) else {
             return Phase::Forming { obstacle: None };
         };
+        if let Some(obstacle) = self.lost_metadata() {
+            return Phase::Registering { obstacle: Some(obstacle) };
+        }
         let turn = TURN * u32::try_from(turn).expect("there are at most five seeds");
         let since = *all_answered_at.get_or_insert_with(|| self.clock.now());
         if self.clock.now().saturating_duration_since(since) < turn {

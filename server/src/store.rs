@@ -8,6 +8,7 @@
 //! ```text
 //! data_dir/lock        locked by the process that uses the directory; has space for the next start
 //!          identity    host id, store id, start counter
+//!          has-peers   exists while the cluster has other members
 //!          clone       only after `starling clone`: the cluster that this is a copy of
 //!          rows/       RocksDB: rows, marks, hints, register, local, default, journal
 //!              WATERMARK   the WAL was synced at least up to this point
@@ -37,6 +38,7 @@ pub mod journal;
 pub mod marks;
 mod merge;
 pub mod os_cache;
+pub mod peer_mark;
 pub mod records;
 pub mod rocks;
 pub mod runs;
@@ -56,6 +58,7 @@ use cache::row_cache::RowCache;
 use directory::{DataDirectory, Directory, DirectoryError};
 use engine::{Engine, EngineError};
 use identity::{Identity, IdentityError};
+use peer_mark::PeerMark;
 use rocks::RocksOptions;
 use salvage::Salvage;
 use simulated::MemoryDisk;
@@ -67,6 +70,8 @@ pub struct OpenStore {
     pub engine: Arc<dyn Engine>,
     /// The store's identity. The commit loop takes ownership of it.
     pub identity: Identity,
+    /// Records whether the node's cluster has other members.
+    pub peer_mark: Arc<PeerMark>,
     /// The source of its actors.
     writer: Writer,
     /// The engine's sequence number before this run's first commit.
@@ -122,7 +127,8 @@ pub fn open(
     let salvage = Salvage::of(directory.path(), directory.rows_path(), options);
     let engine: Arc<dyn Engine> = Arc::new(salvage.open()?);
     directory::keep_space_for_next_start(path, engine.maintenance().space()?.free_bytes);
-    boot(engine, Box::new(directory), fresh)
+    let home = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+    boot(engine, Box::new(directory), PeerMark::new(home.clone(), &home), fresh)
 }
 
 /// Opens the store on a simulated disk, for tests of whole nodes.
@@ -131,13 +137,15 @@ pub fn open_in_memory(
     fresh: &mut dyn FnMut() -> u128,
 ) -> Result<OpenStore, OpenError> {
     identity::refuse_newer_format(disk)?;
-    boot(Arc::new(disk.open()), Box::new(disk.clone()), fresh)
+    let peer_mark = PeerMark::new(disk.clone(), Path::new(""));
+    boot(Arc::new(disk.open()), Box::new(disk.clone()), peer_mark, fresh)
 }
 
 /// Reads the store's identity and its writer id, and records the start.
 fn boot(
     engine: Arc<dyn Engine>,
     files: Box<dyn Directory>,
+    peer_mark: PeerMark,
     fresh: &mut dyn FnMut() -> u128,
 ) -> Result<OpenStore, OpenError> {
     // Compactions are running already. One that finds damage fails whichever write comes next.
@@ -149,7 +157,8 @@ fn boot(
     let identity = identity.map_err(|error| explain(error.into()))?;
     let writer = Writer::boot(engine.as_ref(), identity.store_identity(), first_sequence, fresh());
     let writer = writer.map_err(|error| explain(error.into()))?;
-    Ok(OpenStore { engine, identity, writer, first_sequence, cache: None })
+    let peer_mark = Arc::new(peer_mark);
+    Ok(OpenStore { engine, identity, peer_mark, writer, first_sequence, cache: None })
 }
 
 #[cfg(test)]

@@ -46,6 +46,7 @@ use crate::replica::{Replica, WriteFailure};
 use crate::reports::Reports;
 use crate::serial::Serial;
 use crate::store::engine::Engine;
+use crate::store::peer_mark::PeerMark;
 use crate::trace::{Component, Trace, Traces, encode_trace};
 use crate::upkeep::anti_entropy::AntiEntropy;
 use crate::upkeep::shared_time;
@@ -79,6 +80,7 @@ pub(crate) struct PeerHandler {
     pub(crate) clients: Arc<Clients>,
     pub(crate) reports: Arc<Reports>,
     pub(crate) notary: Notary,
+    pub(crate) peer_mark: Arc<PeerMark>,
     pub(crate) faults: Faults,
 }
 

@@ -38,6 +38,7 @@ use crate::serial::{Serial, SerialLimits};
 use crate::store::OpenStore;
 use crate::store::commit::{CommitHandle, CommitLoop, QueueLimits, queue};
 use crate::store::engine::Engine;
+use crate::store::peer_mark::PeerMark;
 use crate::store::records::clock_bound;
 use crate::trace::{TraceLimits, Traces};
 use crate::upkeep::JobContext;
@@ -71,6 +72,7 @@ pub(super) struct NodeParts {
     pub(super) random: Random,
     pub(super) threads: Threads,
     pub(super) engine: Arc<dyn Engine>,
+    pub(super) peer_mark: Arc<PeerMark>,
     pub(super) commits: CommitHandle,
     pub(super) cluster: Arc<Cluster>,
     pub(super) job_context: JobContext,
@@ -106,6 +108,7 @@ impl NodeParts {
         let Environment { clock, random, network, threads, .. } = environment;
         opened.add_cache(cache_bytes(&config) / ROW_CACHE_DIVISOR, config.faults());
         let engine = Arc::clone(&opened.engine);
+        let peer_mark = Arc::clone(&opened.peer_mark);
         let start = clock_bound::boot(engine.as_ref(), clock.wall_us(), LEASE_US)?;
         let write_clock = HybridClock::new(clock.clone(), start.floor_us, start.bound_us);
         let write_clock = Arc::new(write_clock.with_faults(config.faults()));
@@ -174,6 +177,7 @@ impl NodeParts {
             random,
             threads,
             engine,
+            peer_mark,
             commits,
             cluster,
             job_context,
@@ -269,6 +273,7 @@ impl NodeParts {
     ) -> Arc<PeerHandler> {
         Arc::new(PeerHandler {
             notary: Notary::default(),
+            peer_mark: Arc::clone(&self.peer_mark),
             cluster: Arc::clone(&self.cluster),
             metadata_cache: Arc::clone(&self.metadata_cache),
             peers: self.peers.clone(),
@@ -389,6 +394,7 @@ impl NodeParts {
             proposals: Arc::clone(&self.proposals),
             commits: self.commits.clone(),
             engine: Arc::clone(&self.engine),
+            peer_mark: Arc::clone(&self.peer_mark),
             fence: Arc::clone(self.anti_entropy.fence()),
             witness: Arc::clone(&self.witness),
             announced_bound_us: self.announced_bound_us,

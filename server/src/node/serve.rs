@@ -25,7 +25,7 @@ use crate::faults::plant;
 use crate::front::Front;
 use crate::membership::clock_probes;
 use crate::membership::gossip::{self, GossipOptions, Heartbeat, INBOX_MAX, PeerAhead};
-use crate::membership::{DirectoryRefused, notary};
+use crate::membership::{DirectoryRefused, keep_peer_mark, notary};
 use crate::network::{Cuts, ListenSocket, Purpose};
 use crate::peer::{Handshake, Listener};
 use crate::register::{MetadataCache, ProposalQueue, Proposals};
@@ -358,6 +358,8 @@ impl NodeParts {
         jobs.start("proposals", async move { proposals.work(queued).await });
         let membership = self.membership();
         jobs.start("membership", async move { _ = refuse.send(membership.run().await) });
+        let peer_mark = keep_peer_mark(Arc::clone(&self.cluster), Arc::clone(&self.peer_mark));
+        jobs.start_on(&bulk, "peer mark", peer_mark);
         let (witness, peers) = (Arc::clone(&self.witness), self.peers.clone());
         jobs.start("witness", async move { witness.run(&peers).await });
         let write_clock = Arc::clone(&self.write_clock);

@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{FallocateFlags, fallocate};
 
 use super::engine::EngineError;
+use super::peer_mark;
 
 /// The disk space that a start needs for its manifest, its first WAL records and small files.
 pub(super) const START_BYTES: u64 = 4 << 20;
@@ -28,6 +29,12 @@ pub trait Directory: Send + 'static {
     /// [`EngineError::Io`]: the old content remains. [`EngineError::SyncFailed`]: either the old or
     /// the new content may be on disk.
     fn replace(&self, name: &str, content: &[u8]) -> Result<(), EngineError>;
+
+    /// Durably deletes the file, if it exists.
+    ///
+    /// # Errors
+    /// The file may still exist.
+    fn remove(&self, name: &str) -> Result<(), EngineError>;
 }
 
 /// Why a data directory cannot be locked.
@@ -113,11 +120,9 @@ impl DataDirectory {
     /// # Errors
     /// A file cannot be deleted.
     pub fn empty(self) -> io::Result<()> {
-        // Delete the identity file first, so that rows left by a crash are not taken for a valid
-        // store.
-        let identity = self.path.join("identity");
-        if identity.exists() {
-            fs::remove_file(identity)?;
+        // Delete these files first, so that rows left by a crash are not taken for a valid store.
+        for name in [peer_mark::NAME, "identity"] {
+            self.remove(name).map_err(io::Error::other)?;
         }
         for entry in fs::read_dir(&self.path)? {
             let entry = entry?;
@@ -186,11 +191,35 @@ fn signer(file: &mut File) -> Option<u32> {
 
 impl Directory for DataDirectory {
     fn read(&self, name: &str) -> Result<Option<Vec<u8>>, EngineError> {
-        read_small(&self.path.join(name))
+        self.path.read(name)
     }
 
     fn replace(&self, name: &str, content: &[u8]) -> Result<(), EngineError> {
-        replace(&self.path, name, content)
+        self.path.replace(name, content)
+    }
+
+    fn remove(&self, name: &str) -> Result<(), EngineError> {
+        self.path.remove(name)
+    }
+}
+
+/// The files of a directory, without a hold on its lock.
+impl Directory for PathBuf {
+    fn read(&self, name: &str) -> Result<Option<Vec<u8>>, EngineError> {
+        read_small(&self.join(name))
+    }
+
+    fn replace(&self, name: &str, content: &[u8]) -> Result<(), EngineError> {
+        replace(self, name, content)
+    }
+
+    fn remove(&self, name: &str) -> Result<(), EngineError> {
+        let path = self.join(name);
+        match fs::remove_file(&path) {
+            Ok(()) => sync_directory(self),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            Err(error) => Err(EngineError::io(&error, &format!("remove {}", path.display()))),
+        }
     }
 }
 
@@ -283,6 +312,7 @@ mod tests {
         let home = tempfile::tempdir().unwrap();
         let directory = DataDirectory::lock(home.path()).unwrap();
         directory.replace("identity", b"somebody").unwrap();
+        directory.replace(peer_mark::NAME, b"").unwrap();
         for rows in ["rows", "rows.damaged-1"] {
             fs::create_dir(home.path().join(rows)).unwrap();
             fs::write(home.path().join(rows).join("1.sst"), b"row").unwrap();

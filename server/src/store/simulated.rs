@@ -252,6 +252,11 @@ impl Directory for MemoryDisk {
         state.files.insert(name.to_owned(), Bytes::copy_from_slice(content));
         Ok(())
     }
+
+    fn remove(&self, name: &str) -> Result<(), EngineError> {
+        self.remove_file(name);
+        Ok(())
+    }
 }
 
 /// The engine on a [`MemoryDisk`]. It is valid until the next crash or open.

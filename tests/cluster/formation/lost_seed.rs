@@ -1,9 +1,14 @@
 //! A seed that lost its disk has forgotten its promises, so it must not vote.
 
-use anyhow::{Result, ensure};
+use std::fs;
+
+use anyhow::{Context as _, Result, ensure};
 use harness::admin::{readiness, status};
+use harness::cluster::{MOVED_WITHIN, settle};
+use harness::commands::run_on;
 use harness::cql::simple_keyspace;
-use harness::{Advice, Cluster};
+use harness::damage::Kind;
+use harness::{Advice, Cluster, Consistency, Node};
 
 /// The table that must survive.
 const TABLES: &[&str] = &["CREATE TABLE app.t (k int PRIMARY KEY, v text)"];
@@ -108,6 +113,99 @@ fn a_cluster_of_one_whose_store_is_damaged_serves_again_by_itself() -> Result<()
     let after = status(cluster.addresses()[0])?;
     ensure!(after.cluster == before.cluster && after.store != before.store, "{after:?}");
     assert_eq!(after.acceptors, [after.store]);
+    cluster.finish()
+}
+
+/// What a node logs after [`damage_all_files`].
+const SALVAGE: &[&str] = &["damaged", "salvag", "cannot be", "not a member", "no other replica"];
+
+/// A part of the status of a seed that waits for the metadata of its peers.
+const WAITING: &str = "has lost the cluster metadata";
+
+/// Makes the rows of a stopped node unreadable, and its metadata with them.
+fn damage_all_files(node: &Node) -> Result<()> {
+    for kind in [Kind::Table, Kind::Log] {
+        for file in kind.files(&node.data_dir())? {
+            fs::write(&file, vec![0xA5; usize::try_from(file.metadata()?.len())?])?;
+        }
+    }
+    Ok(())
+}
+
+/// Waits until a node has the file that records its peers, or until it has none.
+fn wait_peer_mark(node: &Node, is_set: bool) -> Result<()> {
+    settle("the file `has-peers` to follow the metadata", || {
+        ensure!(node.data_dir().join("has-peers").exists() == is_set, "it has not changed");
+        Ok(())
+    })
+}
+
+#[test]
+fn the_only_seed_takes_its_lost_metadata_from_a_peer() -> Result<()> {
+    let builder = Cluster::builder("salvaged-seed").nodes(3).seeds(1).listed(SALVAGE);
+    let mut cluster = builder.start_app(TABLES)?;
+    let insert = "INSERT INTO app.t (k, v) VALUES (1, 'kept')";
+    cluster.node(1).client()?.run_at(insert, Consistency::All)?;
+    let before = status(cluster.addresses()[0])?;
+    wait_peer_mark(cluster.node(0), true)?;
+    cluster.kill_all()?;
+    damage_all_files(cluster.node(0))?;
+    cluster.node(0).start()?;
+    cluster.node(0).wait_reason(WAITING)?;
+
+    (1..3).try_for_each(|node| cluster.node(node).start())?;
+    cluster.advice(0, "seed reform")?.follow()?;
+    cluster.wait_ready()?;
+    cluster.define(&["CREATE TABLE app.u (k int PRIMARY KEY)"])?;
+    assert_eq!(status(cluster.addresses()[0])?.cluster, before.cluster);
+    cluster.expect_rows("SELECT v FROM app.t", ["kept"])?;
+    cluster.finish()
+}
+
+/// The second case has two more seeds with empty disks, which need the first one's vote.
+#[test]
+fn a_seed_whose_peers_are_gone_forms_a_new_cluster_as_advised() -> Result<()> {
+    for seeds in [1, 3] {
+        let builder = Cluster::builder("last-seed").nodes(3).seeds(seeds).listed(SALVAGE);
+        let mut cluster = builder.start_app(TABLES)?;
+        let address = cluster.addresses()[0];
+        let before = status(address)?;
+        wait_peer_mark(cluster.node(0), true)?;
+        cluster.kill_all()?;
+        damage_all_files(cluster.node(0))?;
+        (1..3).try_for_each(|node| cluster.node(node).empty())?;
+        cluster.start_all()?;
+        cluster.node(0).wait_reason(WAITING)?;
+        if seeds > 1 {
+            cluster.node(1).wait_logged("not a member")?;
+        }
+
+        let shown = run_on(address, &["status"])?.stdout;
+        let advised = shown.split("delete the file ").nth(1);
+        let file = advised.and_then(|rest| rest.split_whitespace().next());
+        fs::remove_file(file.with_context(|| format!("no file to delete in: {shown}"))?)?;
+        cluster.wait_ready()?;
+        ensure!(status(address)?.cluster != before.cluster);
+        cluster.define_app(3, TABLES)?;
+        wait_peer_mark(cluster.node(0), true)?;
+        cluster.finish()?;
+    }
+    Ok(())
+}
+
+#[test]
+fn a_seed_whose_last_peer_has_left_waits_for_nobody() -> Result<()> {
+    let builder = Cluster::builder("shrunk").nodes(2).listed(SALVAGE);
+    let mut cluster = builder.set("moves.settle=200ms").start()?;
+    wait_peer_mark(cluster.node(0), true)?;
+    cluster.command(1, &["leave"])?;
+    ensure!(cluster.node(1).wait_end(MOVED_WITHIN)?.success());
+    wait_peer_mark(cluster.node(0), false)?;
+    cluster.node(0).set("cluster.nodes_min=1");
+    cluster.node(0).kill()?;
+    damage_all_files(cluster.node(0))?;
+    cluster.bring_up(0)?;
+    cluster.define_app(1, TABLES)?;
     cluster.finish()
 }
 

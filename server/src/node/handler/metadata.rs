@@ -29,6 +29,10 @@ impl PeerHandler {
             Some(base) => base.expand(&request).ok_or(Refusal::Damaged)?,
             None => request,
         };
+        // This node has lost its metadata, and must not help other seeds to form a second cluster.
+        if self.cluster.snapshot().is_none() && self.peer_mark.is_set() {
+            return Err(Refusal::NotReady);
+        }
         // A promise to the reform of a removed node would block the working acceptors for good.
         let is_member = self.cluster.snapshot().is_some_and(|it| it.member(from).is_some());
         if !is_member && begins_reform(&request) && self.cluster.has_live_majority() {

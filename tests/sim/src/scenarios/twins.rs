@@ -15,6 +15,7 @@ use ring::StoreId;
 use ring::register::{Generation, RegisterValue as _};
 use schema::{Leaving, MetadataChange};
 use server::config::Config;
+use server::store::engine::Family;
 use server::store::identity::{OldRows, declare_rollback};
 use server::store::simulated::MemoryDisk;
 use tokio::time::{sleep, timeout};
@@ -42,12 +43,15 @@ pub(crate) enum TwinFocus {
     Alone,
     /// Most seed nodes lose their votes, and the operator reforms the live cluster.
     Reformed,
+    /// The only seed node loses its metadata, and restarts while it reaches no other member.
+    Salvaged,
 }
 
 impl TwinFocus {
     /// Returns the focus of a seed, or `None` if the seed runs another workload.
     pub(crate) fn of(seed: u64) -> Option<Self> {
         (7_000_001..=8_000_000).contains(&seed).then_some(match seed % 8 {
+            _ if seed % 16 == 15 => Self::Salvaged,
             1 | 7 => Self::OneCopy,
             0 | 2 => Self::TwoCopies,
             3 => Self::Moved,
@@ -75,7 +79,7 @@ impl TwinFocus {
         let mut run = Run { testbed, live: LiveCluster::new(testbed) };
         run.grow(0..self.founders()).await?;
         let factor = match self {
-            Self::Alone => 1,
+            Self::Alone | Self::Salvaged => 1,
             Self::Removed | Self::Reformed => 3,
             _ => testbed.pick(&[1, 3])?,
         };
@@ -87,6 +91,7 @@ impl TwinFocus {
             Self::Removed => run.removed().await,
             Self::Alone => run.alone().await,
             Self::Reformed => run.reformed().await,
+            Self::Salvaged => run.salvaged().await,
         }?;
         run.live.create_table().await?;
         run.live.check().await
@@ -94,7 +99,7 @@ impl TwinFocus {
 
     fn founders(self) -> u8 {
         match self {
-            Self::Alone => 1,
+            Self::Alone | Self::Salvaged => 1,
             Self::Removed => 4,
             Self::Reformed => 5,
             _ => 3,
@@ -187,6 +192,30 @@ impl Run<'_> {
         }
         let acceptors = if self.toss() { vec![0, 3, 4] } else { vec![self.live.any_node()?] };
         self.reform(&acceptors, &[self.live.any_node()?]).await
+    }
+
+    async fn salvaged(&mut self) -> Result<()> {
+        let testbed = self.testbed;
+        self.grow([1, 2]).await?;
+        self.live.change(copies_of_all(3)).await?;
+        self.live.expect_members().await?;
+        self.live.work().await?;
+        self.live.check().await?;
+        self.stop(0).await?;
+        let disk = self.copy_disk(0);
+        for key in disk.content(Family::Register).keys() {
+            disk.lose(Family::Register, key);
+        }
+        declare_rollback(&disk, OldRows::Refuse)?;
+        let seed = testbed.host(0);
+        seed.start_from(disk);
+        testbed.part(&[0], &ALL);
+        self.switch(0, true).await;
+        sleep(DOWN_AFTER).await;
+        ensure!(copies::chosen(seed).is_none(), "the seed node has formed a second cluster");
+        testbed.join(&ALL, &ALL);
+        self.live.until("the seed node has metadata", || copies::chosen(seed).is_some()).await?;
+        self.reform(&[0], &[]).await
     }
 
     /// Reforms the live cluster, while the nodes `apart` are cut off for some time.
