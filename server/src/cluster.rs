@@ -30,7 +30,7 @@ use tokio::time::{Instant, timeout};
 
 pub use self::features::{Feature, Features};
 use self::history::History;
-pub use self::history::{EVENTS_MAX, Event, EventKind, NodeHistory};
+pub use self::history::{BY_ROLE, EVENTS_MAX, Event, EventKind, NodeHistory};
 use self::outsiders::Outsiders;
 pub use self::outsiders::{Objection, RefusedMetadata, SEEDS_PAGE};
 pub use self::phase::Phase;

@@ -12,6 +12,7 @@
 //! allocate memory that a header merely claims.
 
 mod audited;
+pub(crate) mod authors;
 mod bind;
 mod change_stream;
 mod client_clock;

@@ -10,7 +10,7 @@ use plan::ClusterEvent;
 use serde::{Deserialize, Serialize};
 
 use super::views::Views;
-use crate::cluster::{EVENTS_MAX, Event};
+use crate::cluster::{BY_ROLE, EVENTS_MAX, Event, EventKind};
 use crate::front::Coverage;
 use crate::reports::{Report, Reporter};
 
@@ -61,6 +61,16 @@ struct Merged {
 }
 
 impl Merged {
+    fn new(node: SocketAddr, event: Event) -> Self {
+        Self { event, first: node, nodes: BTreeSet::from([node]) }
+    }
+
+    /// Whether the metadata epoch of an [`EventKind::Author`] may have made this event.
+    fn is_made_by(&self, author: &Event) -> bool {
+        let both = self.event.epochs.zip(author.epochs);
+        both.is_some_and(|((first, last), (epoch, _))| (first..=last).contains(&epoch))
+    }
+
     /// Adds a later observation with the same text, unless it is of another occurrence.
     fn add(&mut self, node: SocketAddr, event: &Event) -> bool {
         let both = self.event.epochs.zip(event.epochs);
@@ -80,6 +90,8 @@ impl Merged {
 /// Returns one entry for each occurrence, newest first.
 fn merge(mut seen: Vec<(SocketAddr, Event)>) -> Vec<ClusterEvent> {
     seen.sort_by_key(|(_, event)| event.time_ms);
+    let (authors, seen): (Vec<_>, Vec<_>) =
+        seen.into_iter().partition(|(_, event)| event.kind == EventKind::Author.name());
     let mut merged: Vec<Merged> = Vec::new();
     let mut by_text: BTreeMap<_, Vec<usize>> = BTreeMap::new();
     for (node, event) in seen {
@@ -87,9 +99,21 @@ fn merge(mut seen: Vec<(SocketAddr, Event)>) -> Vec<ClusterEvent> {
         let earlier = by_text.entry(text).or_default();
         if !earlier.iter().rev().any(|at| merged[*at].add(node, &event)) {
             earlier.push(merged.len());
-            merged.push(Merged { event, first: node, nodes: BTreeSet::from([node]) });
+            merged.push(Merged::new(node, event));
         }
     }
+    for (node, mut author) in authors {
+        EventKind::Schema.name().clone_into(&mut author.kind);
+        let change = author.description.split(BY_ROLE).next().unwrap_or_default();
+        let text = (author.kind.clone(), author.subject.clone(), change.to_owned());
+        let unnamed = by_text.entry(text).or_default();
+        match unnamed.iter().position(|at| merged[*at].is_made_by(&author)) {
+            Some(place) => merged[unnamed.remove(place)].event.description = author.description,
+            // Nodes that skip metadata epochs see two changes of a table as one, or as none.
+            None => merged.push(Merged::new(node, author)),
+        }
+    }
+    merged.sort_by_key(|entry| entry.event.time_ms);
     let shown = |Merged { event, first, nodes }: Merged| ClusterEvent {
         time_ms: event.time_ms,
         kind: event.kind,
@@ -128,6 +152,29 @@ mod tests {
         let seen = [(1, 0, (5, 5)), (2, 1, (6, 6)), (1, 2, (6, 6)), (3, 900_000, (3, 5))];
         let seen = seen.map(|(node, time_ms, epochs)| (node, event(time_ms, Some(epochs))));
         assert_eq!(merged(seen), [(1, 2), (0, 2)]);
+    }
+
+    #[test]
+    fn a_role_is_added_only_to_the_change_that_it_made() {
+        let seen = |node: u8, time_ms, kind: EventKind, description: &str, epochs| {
+            let kind = kind.name().to_owned();
+            let description = description.to_owned();
+            let event = Event { kind, description, ..event(time_ms, Some(epochs)) };
+            (SocketAddr::from(([10, 0, 0, node], 7000)), event)
+        };
+        let events = merge(vec![
+            seen(1, 0, EventKind::Schema, "truncated", (4, 4)),
+            seen(1, 1, EventKind::Schema, "truncated", (5, 6)),
+            seen(2, 2, EventKind::Schema, "truncated", (5, 6)),
+            seen(2, 3, EventKind::Author, "truncated by role ann", (5, 5)),
+            seen(1, 4, EventKind::Author, "truncated by role bob", (6, 6)),
+            seen(1, 5, EventKind::Schema, "truncated", (7, 7)),
+        ]);
+        assert!(events.iter().all(|event| event.kind == "schema"));
+        let shown: Vec<_> =
+            events.iter().map(|event| (event.description.as_str(), event.seen_by)).collect();
+        let named = [("truncated by role bob", 1), ("truncated by role ann", 2)];
+        assert_eq!(shown, [("truncated", 1), named[0], named[1], ("truncated", 1)]);
     }
 
     #[test]

@@ -108,7 +108,8 @@ impl Observer {
                 // Peers that are first seen after this node's own start were not down.
                 if is_down || was_down {
                     let description = if is_down { "is down" } else { "is up" };
-                    self.note(EventKind::Node, member.internode.to_string(), description.into());
+                    let subject = changes::subject(&snapshot.value, member, is_down);
+                    self.note(EventKind::Node, subject, description.into());
                 }
             }
         }

@@ -16,6 +16,9 @@ pub const EVENTS_MAX: usize = 200;
 /// The maximum length of an event's description, in characters.
 const DESCRIPTION_CHARS_MAX: usize = 300;
 
+/// Separates the description of a change from the role in an [`EventKind::Author`].
+pub const BY_ROLE: &str = " by role ";
+
 /// What an event is about.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum EventKind {
@@ -31,6 +34,8 @@ pub enum EventKind {
     Store,
     /// A backup or a restore has started or ended.
     Backup,
+    /// A role has made a schema change through this node. The view shows it as part of that event.
+    Author,
 }
 
 /// An event as one node saw it. It is part of a report, so its encoding never changes.
@@ -80,6 +85,7 @@ impl EventKind {
             Self::Handoff => "handoff",
             Self::Store => "store",
             Self::Backup => "backup",
+            Self::Author => "author",
         }
     }
 }
@@ -101,6 +107,13 @@ impl Cluster {
         }
         let (time_ms, kind) = (wall_us / 1_000, kind.name().to_owned());
         events.push_back(Event { time_ms, kind, subject, description, epochs });
+    }
+
+    /// Records that `role` has made a schema change, which took effect at the metadata `epoch`.
+    pub fn note_author(&self, wall_us: i64, change: (String, String), role: &str, epoch: u64) {
+        let (subject, description) = change;
+        let text = (subject, format!("{description}{BY_ROLE}{role}"));
+        self.note_event(wall_us, EventKind::Author, text, Some((epoch, epoch)));
     }
 
     /// Returns the latest `each_max` events of each kind. Those of one kind are oldest first.

@@ -13,6 +13,7 @@ use schema::{MetadataChange, Pushdown, RowKey};
 use tokio::time::Instant;
 use wire::{ErrorKind, ErrorReply};
 
+use super::authors::removals;
 use super::nearest::read_nearest;
 use super::point_read::FirstRound;
 use super::request::{Done, InFlightRequest, Outcome, RequestContext};
@@ -111,6 +112,7 @@ impl Front {
             let proposed = self.parts.proposals.propose(change, deadline).await;
             return proposed.map_err(|failure| errors::of_proposal(&failure));
         });
+        let removed = removals(&change);
         let change = match (change, proof) {
             (MetadataChange::Role(change), Some(proof)) => {
                 MetadataChange::WithProof { actor: context.actor.clone(), proof, change }
@@ -121,6 +123,11 @@ impl Front {
             (change, _) => of_client(change)?,
         };
         let proposed = self.parts.proposals.propose(change, deadline).await;
+        if let (Ok(Proposed::Chosen { epoch }), Some(role)) = (&proposed, context.actor.role()) {
+            for removal in removed {
+                self.parts.cluster.note_author(self.parts.clock.wall_us(), removal, role, *epoch);
+            }
+        }
         proposed.map_err(|failure| errors::of_proposal(&failure))
     }
 

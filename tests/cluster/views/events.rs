@@ -1,4 +1,4 @@
-//! What remains visible of a node's failure: events, the time of the outage, and the charts.
+//! What remains visible of failures and changes: events, the summary of an outage, and the charts.
 
 use std::fs;
 use std::net::IpAddr;
@@ -36,7 +36,9 @@ fn a_failure_shows_in_the_events_and_the_status_and_takes_nothing_from_the_chart
     ensure!((begun_ms..=wait::wall_us() / 1_000).contains(&since_ms), "{known}");
     ensure!(known["version"] == admin::api(first, "status")?["version"], "{known}");
     let status = run_on(first, &["status"])?;
-    for text in [&format!("{dead} is down since 2"), "1 of 3 nodes is down", "ALL fails"] {
+    let outage =
+        format!("1 of 3 nodes is down ({dead}): QUORUM works; consistency level ALL does not\n");
+    for text in [&format!("{dead} is down since 2"), &outage] {
         ensure!(status.status.code() == Some(1) && status.stdout.contains(text), "{status:?}");
     }
     assert_eq!(succeed_on(first, &["status", "--ready"])?.stdout, "ready\n");
@@ -74,6 +76,77 @@ fn a_failure_shows_in_the_events_and_the_status_and_takes_nothing_from_the_chart
     cluster.finish()
 }
 
+#[test]
+fn a_level_is_not_said_to_work_while_its_reads_need_a_recovering_replica() -> Result<()> {
+    let builder = Cluster::builder("outage-recovering").set("cluster.partitions=16").seeds(1);
+    let builder = builder.listed(log::DAMAGE).listed(&["not a member of the cluster yet"]);
+    let mut cluster = builder.start_app(&["CREATE TABLE app.t (k int PRIMARY KEY, v int)"])?;
+    let nodes = cluster.addresses();
+    write(nodes[0])?;
+    cluster.take_down(1)?;
+    cluster.wait_problem("QUORUM works")?;
+    let select = "SELECT v FROM app.t WHERE k = 1";
+    cluster.node(0).client()?.rows_at(select, Consistency::Quorum)?;
+    // The salvaged node cannot finish its recovery without the node that is down.
+    cluster.node(2).stop()?;
+    fs::write(cluster.node(2).data_dir().join("rows/DAMAGED"), "marked by a test")?;
+    cluster.node(2).start()?;
+    cluster.wait_problem(&format!(
+        "ONE works; consistency levels QUORUM and ALL do not. Recovering nodes ({}:7000)",
+        nodes[2]
+    ))?;
+    cluster.node(0).client()?.refusal_at(select, Consistency::Quorum)?;
+    cluster.finish()
+}
+
+#[test]
+fn the_removal_of_a_replaced_node_is_no_event_of_the_new_node() -> Result<()> {
+    let builder = Cluster::builder("events-replaced").set("cluster.partitions=16").seeds(1);
+    let mut cluster = builder.set("moves.settle=200ms").start_app(&[])?;
+    let nodes = cluster.addresses();
+    let old = admin::status(nodes[2])?.host;
+    let address = format!("{}:7000", nodes[2]);
+    cluster.replace_disk(2)?;
+    let removal = format!(
+        "membership | host {old} | was removed, and another node has its address {address}"
+    );
+    for node in nodes {
+        settle("the removal", || has_event(node, &removal))?;
+        let mut events = events(node)?;
+        events.retain(|event| event.starts_with(&format!("membership | {address} |")));
+        let has_joined = |event: &String| event.contains("joined the cluster");
+        ensure!(!events.is_empty() && events.iter().all(has_joined), "{events:#?}");
+    }
+    cluster.finish()
+}
+
+#[test]
+fn every_node_names_the_role_that_has_truncated_or_dropped_a_table() -> Result<()> {
+    let builder = Cluster::builder("events-roles").set("cluster.partitions=16").secured();
+    let cluster = builder.start_app(&[
+        "CREATE TABLE app.t (k int PRIMARY KEY, v int)",
+        "CREATE ROLE ann WITH LOGIN = true AND PASSWORD = 'truncates'",
+        "GRANT MODIFY ON TABLE app.t TO ann",
+    ])?;
+    cluster.wait_alive()?;
+    let mut ann =
+        settle("the role", || Client::log_in(cluster.addresses()[1], "ann", "truncates"))?;
+    settle("the grant", || ann.run("TRUNCATE app.t"))?;
+    ann.refusal("DROP TABLE app.t")?;
+    cluster.define(&["DROP TABLE app.t", "DROP TABLE IF EXISTS app.t"])?;
+    let select = "SELECT description, seen_by FROM system_views.events WHERE subject = 'app.t'";
+    let expected =
+        ["table dropped by role admin | 3", "table truncated by role ann | 3", "table created | 3"];
+    for node in cluster.nodes() {
+        settle("the events", || {
+            let events = node.client()?.rows(select)?.shown()?;
+            ensure!(events == expected, "{events:#?}");
+            Ok(())
+        })?;
+    }
+    cluster.finish()
+}
+
 fn write(node: IpAddr) -> Result<()> {
     let mut client = Client::connect(node)?;
     (0..WRITES).try_for_each(|k| {
@@ -81,10 +154,14 @@ fn write(node: IpAddr) -> Result<()> {
     })
 }
 
+fn events(node: IpAddr) -> Result<Vec<String>> {
+    let select = "SELECT kind, subject, description, seen_by FROM system_views.events";
+    Client::connect(node)?.rows(select)?.shown()
+}
+
 /// Checks that exactly one event begins with `wanted`.
 fn has_event(node: IpAddr, wanted: &str) -> Result<()> {
-    let select = "SELECT kind, subject, description, seen_by FROM system_views.events";
-    let events = Client::connect(node)?.rows(select)?.shown()?;
+    let events = events(node)?;
     ensure!(events.iter().filter(|it| it.starts_with(wanted)).count() == 1, "{events:#?}");
     Ok(())
 }

@@ -21,15 +21,37 @@ pub(in crate::admin) fn of_members(
     let mut changes = Vec::new();
     for member in &after.members {
         let facts = of_member(before, after, member).into_iter();
-        changes.extend(facts.map(|fact| (member.internode.to_string(), fact)));
+        let subject = subject(after, member, after.is_lost(member.host));
+        changes.extend(facts.map(|fact| (subject.clone(), fact)));
     }
-    let gone = before.members.iter().filter(|member| after.member(member.host).is_none());
-    changes.extend(gone.map(|it| (it.internode.to_string(), "is no longer a member".to_owned())));
+    for gone in before.members.iter().filter(|member| after.member(member.host).is_none()) {
+        let fact = if shares_address(after, gone) {
+            format!("was removed, and another node has its address {}", gone.internode)
+        } else {
+            "is no longer a member".to_owned()
+        };
+        changes.push((subject(after, gone, true), fact));
+    }
     if before.is_settled() != after.is_settled() {
         let step = if after.is_settled() { "finished" } else { "started" };
         changes.push(("ring".to_owned(), format!("{step} moving ring partitions")));
     }
     changes
+}
+
+/// Returns the subject of a member's event, which is its address. A member that is down or removed
+/// goes by its host id if another one has that address, as after a replacement.
+pub(in crate::admin) fn subject(value: &ClusterMetadata, member: &Member, is_away: bool) -> String {
+    if is_away && shares_address(value, member) {
+        format!("host {}", member.host)
+    } else {
+        member.internode.to_string()
+    }
+}
+
+fn shares_address(value: &ClusterMetadata, member: &Member) -> bool {
+    let mut others = value.members.iter().filter(|other| other.host != member.host);
+    others.any(|other| other.internode == member.internode)
 }
 
 fn of_member(before: &ClusterMetadata, after: &ClusterMetadata, member: &Member) -> Vec<String> {
@@ -136,6 +158,69 @@ fn replication(strategy: &Strategy) -> String {
         Strategy::NetworkTopology(factors) => {
             let each = factors.iter().map(|(datacenter, it)| format!("{it} in {datacenter}"));
             each.collect::<Vec<_>>().join(", ")
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use schema::testing::{
+        after, alter_table, create_type, create_view, drop_table, index_spec, member,
+    };
+    use schema::{Alteration, MetadataChange, ViewChange};
+
+    use super::*;
+    use crate::fixture::{truncate_table, with_table};
+    use crate::front::authors::removals;
+
+    #[test]
+    fn a_removed_member_goes_by_its_host_id_if_another_one_has_its_address() {
+        let old = member(3);
+        for (internode, subject) in [
+            (old.internode, format!("host {}", old.host)),
+            (member(4).internode, old.internode.to_string()),
+        ] {
+            let mut both = with_table(3);
+            both.members.push(Member { internode, ..member(4) });
+            let mut lost = both.clone();
+            lost.leaving.insert(old.host, Leaving::Lost { accepts_loss: false });
+            let mut gone = both.clone();
+            gone.members.retain(|member| *member != old);
+            let changes = [of_members(&both, &lost), of_members(&lost, &gone)].concat();
+            let subjects: Vec<_> = changes.iter().map(|change| &change.0).collect();
+            assert_eq!(subjects, [&subject; 2], "{changes:?}");
+        }
+    }
+
+    #[test]
+    fn the_coordinator_describes_a_removal_in_the_words_of_its_event() {
+        let app = || "app".to_owned();
+        let table = || "t".to_owned();
+        let if_exists = false;
+        let mut spec = index_spec();
+        spec.name = Some("i".to_owned());
+        let view = ViewChange::Drop { name: "t_by_v".to_owned(), if_exists };
+        let column = Alteration::Drop { columns: vec!["v".to_owned()], if_exists };
+        let index = MetadataChange::CreateIndex { spec, if_not_exists: false };
+        let mut before = after(with_table(3), &[create_type(), create_view(), index]);
+        for change in [
+            truncate_table(),
+            MetadataChange::DropIndex {
+                keyspace: app(),
+                table: table(),
+                name: "i".to_owned(),
+                if_exists,
+            },
+            MetadataChange::View { keyspace: app(), table: table(), change: view },
+            alter_table("t", column),
+            drop_table(if_exists),
+            MetadataChange::DropType { keyspace: app(), name: "address".to_owned(), if_exists },
+            MetadataChange::DropKeyspace { name: app(), if_exists },
+        ] {
+            let removed = removals(&change);
+            let next = after(before.clone(), &[change]);
+            assert_eq!(removed, of_schema(&before, &next));
+            before = next;
         }
     }
 }

@@ -17,6 +17,13 @@ export function description({ kind, description: text }) {
 /** Parses a CQL timestamp. Not every browser reads that form. */
 const parseTime = (text) => Date.parse(text.replace(" ", "T").replace("+0000", "Z"));
 
+/** Returns the member that an event is about. The address of a former member may be reused. */
+function nodeOf(event, { nodes }) {
+  if (event.description === "is no longer a member") return undefined;
+  const candidates = nodes.filter((node) => node.address === event.subject);
+  return candidates.length === 1 ? candidates[0] : undefined;
+}
+
 export function eventsView({ parameters }) {
   const kind = parameters.get("kind");
   const table = createTable([
@@ -51,7 +58,7 @@ export function eventsView({ parameters }) {
         .map((row) => ({
           ...row,
           ms: parseTime(row.time),
-          node: cluster.nodes.find((node) => node.address === row.subject),
+          node: nodeOf(row, cluster),
         }));
       show(missing, missingAlert(cluster, response.missing));
       table.update(rows, "No events were found.");
