@@ -6,6 +6,7 @@ mod totals;
 mod views;
 
 use std::net::IpAddr;
+use std::process::Command;
 
 use anyhow::{Result, ensure};
 use harness::browser::Browser;
@@ -66,7 +67,7 @@ fn a_page_whose_name_is_made_to_lead_to_a_node_reads_nothing_of_it() -> Result<(
     for path in ["/metrics", "/ready"] {
         let url = format!("http://{node}:{}{path}", place::ADMIN_PORT);
         let program = ["--silent", "--fail", "--header", "Host: starling-1:7080", &url];
-        let answer = std::process::Command::new("curl").args(program).output()?;
+        let answer = Command::new("curl").args(program).output()?;
         ensure!(answer.status.success(), "{path}: {answer:?}");
     }
     cluster.finish()
@@ -99,6 +100,8 @@ fn the_page_of_a_secured_cluster_works_after_the_browser_has_logged_in() -> Resu
         TABLES[0],
         "CREATE ROLE watcher WITH LOGIN = true AND PASSWORD = 'watches'",
         "GRANT SELECT ON KEYSPACE system_views TO watcher",
+        "CREATE ROLE reader WITH LOGIN = true AND PASSWORD = 'reads'",
+        "GRANT SELECT ON KEYSPACE app TO reader",
     ])?;
     let address = format!("{}:{}/", cluster.addresses()[0], place::ADMIN_PORT);
     // A headless browser has no login dialog, but remembers the credentials of a URL.
@@ -107,10 +110,17 @@ fn the_page_of_a_secured_cluster_works_after_the_browser_has_logged_in() -> Resu
     browser.go_to(&format!("http://{address}"))?;
     visit(&mut browser, "", &["✓ 1 of 1 node ready", "ring partitions"])?;
     visit(&mut browser, "tables", &["app.t"])?;
+    visit(&mut browser, "tables?keyspace=app&table=t", &["k\ttext\tpartition key"])?;
     visit(&mut browser, "hot-keys", &["only the keys of tables on which the role has SELECT"])?;
     visit(&mut browser, "key?table=app.t&key='a'", &["watcher has no SELECT permission"])?;
     ensure!(browser.complaints().is_empty(), "{:?}", browser.complaints());
-    for path in ["overview", "tables", "slow_queries", "statements", "table_stats"] {
+    let url = format!("http://{address}api/console/tables/app/t");
+    let refused =
+        Command::new("curl").args(["--silent", "--user", "reader:reads", &url]).output()?;
+    let refused = String::from_utf8_lossy(&refused.stdout);
+    ensure!(refused.contains("reader has no SELECT permission"), "{refused}");
+    for path in ["overview", "tables", "tables/app/t", "slow_queries", "statements", "table_stats"]
+    {
         let anonymous = admin::api(cluster.addresses()[0], &format!("console/{path}"));
         ensure!(anonymous.is_err_and(|error| error.to_string().contains("with 401")), "{path}");
     }

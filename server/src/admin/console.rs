@@ -4,6 +4,7 @@
 //! sampler (every node, an hour in memory) -> activity report -> timeline -> /api/console/overview
 //! keeper (copies of a few other nodes) -> kept samples ------^
 //! table_usage (measured on demand) -------------------------------------> /api/console/tables
+//! table_definition ---------------------------------> /api/console/tables/KEYSPACE/TABLE
 //! slow_queries ---------------------------------------------------------> /api/console/slow_queries
 //! statistics (views of front) ---------------------> /api/console/statements and table_stats
 //! ```
@@ -24,6 +25,7 @@ mod overview;
 mod sampler;
 mod slow_queries;
 mod statistics;
+mod table_definition;
 mod table_scan;
 mod table_usage;
 mod timeline;
@@ -94,6 +96,7 @@ impl Console {
             .route("/api/console/statements", get(statistics::serve).with_state(self.statements))
             .route("/api/console/table_stats", get(statistics::serve).with_state(self.table_stats))
             .route("/api/console/tables", get(table_usage::serve).with_state(self.tables))
+            .route("/api/console/tables/{keyspace}/{table}", get(table_definition::serve))
             .route(
                 "/api/console/slow_queries",
                 get(slow_queries::serve).with_state(self.slow_queries),

@@ -149,6 +149,7 @@ impl Outputs {
         let with_queries = [
             "hints?cluster=true",
             "view/cluster_hints",
+            "console/tables/app/t",
             "replicas?table=app.t&key=1",
             "replicas?table=app.lww&key=1",
         ];
@@ -300,7 +301,8 @@ impl Outputs {
         };
         let routes = routes()?;
         let routes = routes.iter().filter(|route| !is_exempt(route));
-        let mut wanted: Vec<_> = routes.map(|route| route.replace("{name}", "")).collect();
+        let up_to_parameters = routes.filter_map(|route| route.split('{').next());
+        let mut wanted: Vec<_> = up_to_parameters.map(str::to_owned).collect();
         let has_json = |command: &Help| command.long_options().any(|it| it.ends_with("json"));
         wanted.extend(Help::of_all_commands()?.into_iter().filter(has_json).map(|it| it.name));
         // It needs a refused reform, which `copies` has. It prints the status, like `seed reform`.

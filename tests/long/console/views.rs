@@ -28,13 +28,14 @@ fn the_page_shows_the_cluster_and_what_is_wrong_with_it() -> Result<()> {
     let node = cluster.node(0).address();
     let (url, host) = (console_url(node), admin::status(node)?.host.to_string());
     let mut page = Browser::open(&url, 1400, 900)?;
-    let views: [(&str, &[&str]); 11] = [
+    let views: [(&str, &[&str]); 12] = [
         ("", &["✓ 3 of 3 nodes ready", "Writes per second", "ring partitions"]),
         ("nodes", &["datacenter1/rack1"]),
         (&format!("nodes/{host}"), &[&host, "of one core"]),
         ("events", &["app.m", "table created", "started with release"]),
         ("ring", &["Owners", "33%"]),
         ("tables", &["app.t"]),
+        ("tables?keyspace=app&table=t", &["Table app.t", "partition key"]),
         ("statements", &["INSERT INTO app.t (k, v) VALUES (?, ?)"]),
         ("hot-keys", &[MARKUP]),
         ("replication", &["No hints were found. This covers all nodes."]),
@@ -74,8 +75,9 @@ fn the_page_shows_the_cluster_and_what_is_wrong_with_it() -> Result<()> {
     visit(&mut page, "", &["✓ Last backup ", "backup completed"])?;
 
     cluster.node(1).kill()?;
+    page.wait_for("QUORUM works; consistency level ALL does not")?;
     cluster.node(2).kill()?;
-    let outage = ["2 of 3 nodes are down", "QUORUM and ALL fail, the schema cannot change"];
+    let outage = ["2 of 3 nodes are down", "ONE works; consistency levels QUORUM and ALL do not"];
     visit(&mut page, "", &outage)?;
     page.wait_for("✗ down since ")?;
     visit(&mut page, "events?kind=node", &["✗ is down"])?;
@@ -87,6 +89,34 @@ fn the_page_shows_the_cluster_and_what_is_wrong_with_it() -> Result<()> {
     ensure!(requests.iter().all(|it| it.starts_with(&url)), "external requests: {requests:?}");
     let whole_hours = requests.iter().filter(|it| it.ends_with("/api/console/overview"));
     assert_eq!(whole_hours.count(), 1, "the history is fetched once: {requests:?}");
+    ensure!(page.complaints().is_empty(), "{:?}", page.complaints());
+    cluster.finish()
+}
+
+#[test]
+fn the_page_of_a_table_shows_its_columns_and_its_key() -> Result<()> {
+    let cluster = Cluster::builder("page-table").nodes(1).seeds(0).start_app(&[
+        "CREATE TABLE app.\"Carts\" (shop int, owner text, added timestamp, total int STATIC, \
+         \"<b id=x>bold</b>\" map<text, int>, PRIMARY KEY ((shop, owner), added)) \
+         WITH CLUSTERING ORDER BY (added DESC) AND conflict = 'lww'",
+    ])?;
+    let mut page = Browser::open(&console_url(cluster.addresses()[0]), 1400, 900)?;
+    visit(&mut page, "tables", &["app.\"Carts\""])?;
+    page.value("document.querySelector('td a').click()")?;
+    for text in [
+        "((shop, owner), added)",
+        "last write wins",
+        "owner\ttext\tpartition key",
+        "added\ttimestamp\tclustering key, descending",
+        "total\tint\tstatic",
+        "\"<b id=x>bold</b>\"\tmap<text, int>",
+    ] {
+        page.wait_for(text)?;
+    }
+    ensure!(page.value("document.getElementById('x')")?.is_null(), "markup in a column's name");
+    cluster.define(&["DROP TABLE app.\"Carts\""])?;
+    page.wait_for("there is no table app.Carts")?;
+    visit(&mut page, "tables?keyspace=app&table=<b id=x>b</b>", &["no table app.<b id=x>b</b>"])?;
     ensure!(page.complaints().is_empty(), "{:?}", page.complaints());
     cluster.finish()
 }

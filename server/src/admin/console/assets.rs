@@ -43,6 +43,7 @@ const FILES: &[(&str, &str)] = embedded![
     "views/ring.js",
     "views/slow-queries.js",
     "views/statements.js",
+    "views/table.js",
     "views/tables.js",
 ];
 

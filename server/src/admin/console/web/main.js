@@ -17,6 +17,7 @@ import { replicationView } from "./views/replication.js";
 import { ringView } from "./views/ring.js";
 import { slowQueriesView } from "./views/slow-queries.js";
 import { statementsView } from "./views/statements.js";
+import { tableView } from "./views/table.js";
 import { tablesView } from "./views/tables.js";
 
 const RETRY_MS = 3000;
@@ -27,7 +28,7 @@ const VIEWS = new Map([
   ["nodes", ({ id }) => (id ? nodeView(id) : nodesView())],
   ["events", eventsView],
   ["ring", ringView],
-  ["tables", tablesView],
+  ["tables", (target) => (target.parameters.has("table") ? tableView(target) : tablesView())],
   ["statements", statementsView],
   ["hot-keys", hotKeysView],
   ["replication", replicationView],

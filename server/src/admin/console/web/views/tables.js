@@ -9,7 +9,9 @@ import { createTable, numeric } from "../table.js";
 
 const MODES = { lww: "last write wins" };
 
-const quoted = (name) =>
+export const conflictMode = (table) => MODES[table.conflict] ?? table.conflict;
+
+export const quoted = (name) =>
   /^[a-z][a-z0-9_]*$/.test(name) ? name : `"${name.replaceAll('"', '""')}"`;
 
 /** Returns a table's name as CQL spells it. */
@@ -18,8 +20,8 @@ export const tableName = (table) => `${quoted(table.keyspace)}.${quoted(table.ta
 export const primaryKey = (table) => [...table.partition_key, ...table.clustering_key].join(", ");
 
 function tableLink(table) {
-  const href = `#/key?${new URLSearchParams({ table: tableName(table) })}`;
-  return html("a", { href, title: "Find a key of this table" }, tableName(table));
+  const href = `#/tables?${new URLSearchParams({ keyspace: table.keyspace, table: table.table })}`;
+  return html("a", { href }, tableName(table));
 }
 
 export function tablesView() {
@@ -35,7 +37,7 @@ export function tablesView() {
   const table = createTable([
     { label: "Table", value: tableName, cell: tableLink },
     { label: "Primary key", value: primaryKey },
-    { label: "Conflict mode", value: (row) => MODES[row.conflict] ?? row.conflict },
+    { label: "Conflict mode", value: conflictMode },
     numeric("Size", (row) => row.bytes, bytes),
     conflictsColumn("Rows with conflicts", (row) => row.rows_with_siblings),
     conflictsColumn("Most in one row", (row) => row.most_siblings),
