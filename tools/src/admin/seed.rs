@@ -25,7 +25,7 @@ enum SeedCommand {
     Reform(ReformArgs),
     /// Make one node adopt the reformed metadata that it has refused.
     Adopt(AdoptArgs),
-    /// Delete one node's rows of the tables that a reform has lost.
+    /// Delete one node's rows of the tables that a reform or damage has removed from the metadata.
     Discard(DiscardArgs),
 }
 
