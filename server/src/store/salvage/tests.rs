@@ -10,6 +10,7 @@ use super::*;
 use crate::fixture::{commit_synced, file_names, files_with_extension};
 use crate::store::directory::DataDirectory;
 use crate::store::engine::{Batch, Durability, Recovery};
+use crate::store::peer_mark::PeerMark;
 use crate::store::{self, OpenError};
 
 const ROWS: u32 = 20_000;
@@ -132,7 +133,8 @@ fn damage_that_a_compaction_finds_during_a_start_leads_to_a_salvage() {
         let engine = Arc::new(home.open());
         let files = DataDirectory::lock(home.directory.path()).unwrap();
         let mut draws = 0;
-        let failure = store::boot(engine.clone(), Box::new(files), &mut || {
+        let peer_mark = PeerMark::new(home.directory.path().to_owned(), home.directory.path());
+        let failure = store::boot(engine.clone(), Box::new(files), peer_mark, &mut || {
             draws += 1;
             if draws == damaged_before {
                 engine.maintenance().compact(&KeyRange::all());
@@ -142,7 +144,7 @@ fn damage_that_a_compaction_finds_during_a_start_leads_to_a_salvage() {
         assert!(matches!(failure.err(), Some(OpenError::Damaged { .. })));
         drop(engine);
         drop(start());
-        assert_eq!(count(&home.rows()), 1);
+        assert_eq!(damaged::count(&home.rows()), 1);
     }
 }
 
