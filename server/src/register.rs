@@ -5,9 +5,10 @@
 //! acceptor         a vote is a commit loop mutation: the response is sent after its fsync
 //! adoption         a value from a copy of a data directory is refused
 //! delta            messages are compressed against a value that both nodes have
-//! kept_tables      tables that an adopted reform lacks keep their rows
+//! kept_tables      tables that a reform or damage has removed from the metadata keep their rows
 //! metadata_cache   chosen values are written to disk, then installed; missed ones are fetched
 //! propose          one proposal at a time; most are forwarded to the lowest live acceptor
+//! spare_copy       a cluster's only member stores the chosen value twice
 //! ```
 //!
 //! Invariant: the acceptor's state is on disk before it responds, and a chosen value is on disk
@@ -20,6 +21,7 @@ mod kept_tables;
 mod metadata_cache;
 mod propose;
 mod reset;
+mod spare_copy;
 
 pub use acceptor::{Vote, VoteError};
 pub use delta::{DeltaBase, Deltas};
@@ -27,3 +29,4 @@ pub(crate) use metadata_cache::CHOSEN;
 pub use metadata_cache::{EpochRecord, LoadError, MetadataCache};
 pub use propose::{ProposalQueue, Proposals, ProposeFailure, Proposed};
 pub(crate) use reset::reset;
+pub(crate) use spare_copy::newest_stored;

@@ -138,6 +138,6 @@ impl CloneMark {
 }
 
 fn metadata(store: &StoppedStore) -> Result<ClusterMetadata> {
-    let stored = store.engine.get(Family::Register, CHOSEN)?;
-    Ok(ClusterMetadata::decode(&stored.context("this node has never joined a cluster")?)?)
+    let stored = register::newest_stored(&store.engine)?;
+    Ok(stored.context("this node has never joined a cluster")?.value)
 }

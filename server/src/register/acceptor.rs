@@ -20,7 +20,7 @@ use schema::{ClusterMetadata, EncodedMetadata, MetadataV1};
 
 use super::metadata_cache::CHOSEN;
 use crate::store::commit::{Mutation, WriteTxn};
-use crate::store::engine::Family;
+use crate::store::engine::{Engine, EngineError, Family};
 
 pub(super) const ACCEPTOR: &[u8] = b"acceptor";
 const FORMAT: u8 = 2;
@@ -104,6 +104,12 @@ impl Mutation for AcceptedGeneration {
         let state = decode(&txn.get(Family::Register, ACCEPTOR).ok()??)?;
         Some(state.accepted?.value.version().generation)
     }
+}
+
+/// Reads the encoding of the last value that this store has accepted.
+pub(super) fn accepted_value(engine: &dyn Engine) -> Result<Option<Bytes>, EngineError> {
+    let state = engine.get(Family::Register, ACCEPTOR)?.and_then(|bytes| decode(&bytes));
+    Ok(state.and_then(|state| state.accepted).map(|vote| vote.value.bytes().clone()))
 }
 
 /// Returns whether the response relies on the acceptor remembering its earlier promises and

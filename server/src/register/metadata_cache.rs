@@ -24,6 +24,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::delta::{Deltas, MetadataRequest};
 use super::kept_tables::KeptTables;
+use super::spare_copy::{self, SPARE};
 use crate::clock::Random;
 use crate::faults::Faults;
 use crate::peer::{Peers, Target};
@@ -119,8 +120,8 @@ impl MetadataCache {
     pub fn load(&self, engine: &Arc<dyn Engine>) -> Result<(), LoadError> {
         let kept = KeptTables::load(Arc::clone(engine))?;
         let kept = self.kept.get_or_init(|| kept);
-        if let Some(bytes) = engine.get(Family::Register, CHOSEN)? {
-            let mut snapshot = Snapshot::new(ClusterMetadata::decode(&bytes)?)?;
+        if let Some(value) = spare_copy::reconcile(engine.as_ref())? {
+            let mut snapshot = Snapshot::new(value)?;
             snapshot.kept = kept.table_epochs();
             self.peers.cluster.install(snapshot);
         }
@@ -132,11 +133,16 @@ impl MetadataCache {
         let names = self.kept.get()?.names(&*self.peers.cluster.snapshot()?);
         (!names.is_empty()).then(|| {
             format!(
-                "this node keeps rows of tables that the reformed metadata lacks ({}): `starling \
+                "this node keeps rows of tables that the cluster metadata lacks ({}): `starling \
                  seed discard --force` deletes them",
                 names.join(", ")
             )
         })
+    }
+
+    /// Returns the table id above all that have rows in this store.
+    pub(super) fn first_free_table_id(&self) -> Result<u32, EngineError> {
+        self.kept.get().map_or(Ok(0), KeptTables::first_free_id)
     }
 
     /// Deletes the rows of those tables.
@@ -172,13 +178,19 @@ impl MetadataCache {
                 return Ok(());
             }
         };
-        if let Some((kept, known)) = self.kept.get().zip(known) {
-            self.fence_if_rows_are_gone(&known, &snapshot).await?;
-            kept.follow(&known, &snapshot).map_err(|source| CommitError::Failed { source })?;
+        if let Some(kept) = self.kept.get() {
+            let failed = |source| CommitError::Failed { source };
+            if let Some(known) = &known {
+                self.fence_if_rows_are_gone(known, &snapshot).await?;
+                kept.follow(known, &snapshot).map_err(failed)?;
+            }
+            let store = self.commits.store_identity().store;
+            kept.keep_orphans(known.as_deref(), &snapshot, store).map_err(failed)?;
             snapshot.kept = kept.table_epochs();
         }
+        let has_spare = spare_copy::is_alone(&value);
         let value = EncodedMetadata::from(&value);
-        self.commits.commit(Learn { value: value.clone() }).await?;
+        self.commits.commit(Learn { value: value.clone(), has_spare }).await?;
         self.deltas.note_chosen(&value);
         if self.peers.cluster.install(snapshot) {
             tracing::info!(epoch = self.peers.cluster.epoch(), "installed new cluster metadata");
@@ -286,13 +298,14 @@ impl MetadataCache {
 /// Writes a chosen value if it is newer than the one on disk.
 struct Learn {
     value: EncodedMetadata,
+    has_spare: bool,
 }
 
 impl Mutation for Learn {
     type Answer = ();
 
     fn size(&self) -> usize {
-        self.value.bytes().len()
+        self.value.bytes().len() * (1 + usize::from(self.has_spare))
     }
 
     fn may_use_reserve(&self) -> bool {
@@ -310,6 +323,11 @@ impl Mutation for Learn {
         txn.put(Family::Register, epoch_key(self.value.epoch()), Bytes::copy_from_slice(&digest));
         if let Some(forgotten) = self.value.epoch().checked_sub(EPOCHS_KEPT) {
             txn.delete(Family::Register, epoch_key(forgotten));
+        }
+        if self.has_spare {
+            txn.put(Family::Local, SPARE, bytes.clone());
+        } else {
+            txn.delete(Family::Local, SPARE);
         }
         txn.put(Family::Register, CHOSEN, bytes);
     }

@@ -38,7 +38,7 @@ use tokio::time::{Instant, sleep_until};
 use self::timeouts::RoundTimer;
 use super::metadata_cache::MetadataCache;
 use crate::clock::{Clock, Random};
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, Feature};
 use crate::peer::{
     Call, CallError, CallFailure, Class, PeerAnswer, PeerRequest, Peers, Refusal, decode,
 };
@@ -303,9 +303,12 @@ impl Proposals {
             ProposeFailure::NoAgreement { why: error.to_string(), may_have_applied: false }
         })?;
         let (proposer, steps) = Proposer::form(self.seeds.clone(), named, self.terms());
-        let make = |_: Option<ClusterMetadata>, acceptors| match acceptors {
-            Some(acceptors) => Ok(founding.value(acceptors)),
-            None => Err(ChangeDeclined::Nothing),
+        // A store that has lost its metadata still has the rows of its earlier cluster.
+        let first_free = self.first_free_table_id()?;
+        let make = |_: Option<ClusterMetadata>, acceptors: Option<Acceptors>| {
+            let mut first = founding.value(acceptors.ok_or(ChangeDeclined::Nothing)?);
+            reform::skip_used_ids(first.schema_mut(), first_free, self.was_damaged());
+            Ok(first)
         };
         self.drive(proposer, steps, stores, make, deadline).await.map(|_| ())
     }
@@ -371,6 +374,14 @@ impl Proposals {
         current: &ClusterMetadata,
         next: &ClusterMetadata,
     ) -> Result<(), ChangeError> {
+        if next.skips_owners()
+            && !current.skips_owners()
+            && !self.cluster.all_support(next, Feature::Release018)
+        {
+            let why = "a keyspace with so few replicas would block the removal of a node: create \
+                       it after the removal, or when all nodes are up and run 0.1.8 or later";
+            return Err(ChangeError::Unsupported { why: why.to_owned() });
+        }
         // The first byte is the format.
         if let Some(why) = self.cluster.outdated_obstacle(self.clock.now())
             && next.encode()[0] > current.encode()[0]

@@ -2,14 +2,14 @@
 
 use ring::StoreId;
 use ring::register::{AcceptorState, Ballot, Generation, Vote};
-use schema::{ClusterMetadata, EncodedMetadata, KeyRange, Order};
+use schema::{ClusterMetadata, EncodedMetadata, KeyRange, Order, Snapshot};
 
 use super::metadata_cache::EPOCH_PREFIX;
-use super::{CHOSEN, acceptor};
-use crate::store::engine::{Batch, Engine, EngineError, Family};
+use super::{CHOSEN, LoadError, acceptor, kept_tables};
+use crate::store::engine::{Batch, Engine, Family};
 
 /// Returns the batch that replaces all votes and cached values with `first`.
-pub(crate) fn reset(engine: &dyn Engine, first: &ClusterMetadata) -> Result<Batch, EngineError> {
+pub(crate) fn reset(engine: &dyn Engine, first: &ClusterMetadata) -> Result<Batch, LoadError> {
     let mut batch = Batch::default();
     let digests = KeyRange::prefix(EPOCH_PREFIX);
     for (key, _) in engine.rows(Family::Register, &digests, Order::Forward, usize::MAX)? {
@@ -22,5 +22,6 @@ pub(crate) fn reset(engine: &dyn Engine, first: &ClusterMetadata) -> Result<Batc
     let accepted = Some(Vote { ballot, value });
     let state = AcceptorState { promised: Some(ballot), accepted, forming: Vec::new() };
     batch.put(Family::Register, acceptor::ACCEPTOR, acceptor::encode(&state));
+    kept_tables::keep_in_clone(engine, &Snapshot::new(first.clone())?, &mut batch)?;
     Ok(batch)
 }

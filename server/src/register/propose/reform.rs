@@ -5,13 +5,15 @@ use std::net::SocketAddr;
 
 use ring::StoreId;
 use ring::register::{Acceptors, ChangeId, Generation, Proposer, RegisterValue, Stores};
-use schema::{ChangeDeclined, ChangeError, ClusterMetadata};
+use schema::{ChangeDeclined, ChangeError, ClusterMetadata, Schema};
 use tokio::time::Instant;
 
 use super::{Outcome, Proposals, ProposeFailure};
+use crate::store::identity::{Origin, RenewalReason};
 
-/// The number of table ids and index ids that a forced reform skips. Changes that were lost with
-/// their acceptors may have used them, and other nodes may have data under them.
+/// The number of table ids and index ids that are skipped after metadata may have been lost. The
+/// lost changes may have used them. Other nodes may have rows under them, and any node may have
+/// index entries, logged batches and Paxos proposals.
 const IDS_SKIPPED: u32 = 1 << 16;
 
 impl Proposals {
@@ -40,7 +42,7 @@ impl Proposals {
         let here = self.peers.pool.local_address();
         let unregistered = self.cluster.registered_elsewhere(self.cluster.me(), here).map(|_| here);
         let id = reform_id(&known, &stores, unregistered);
-        self.run_reform(known, stores, id, IDS_SKIPPED, deadline).await
+        self.run_reform(known, stores, id, true, deadline).await
     }
 
     /// Gives the vote of a cluster's only member to its new store. The reform's id is that store id.
@@ -50,7 +52,7 @@ impl Proposals {
     pub async fn reform_alone(&self, known: ClusterMetadata, deadline: Instant) -> Outcome {
         let mine = self.commits.store_identity().store;
         let stores = Stores::new([mine]).expect("one store is a valid set");
-        self.run_reform(known, stores, ChangeId(mine.0), 0, deadline).await
+        self.run_reform(known, stores, ChangeId(mine.0), self.was_damaged(), deadline).await
     }
 
     /// Whether `value` is of a generation that this store has started with [`Self::reform_alone`].
@@ -58,15 +60,34 @@ impl Proposals {
         value.version().generation.reform == ChangeId(self.commits.store_identity().store.0)
     }
 
+    /// Whether damage has given the store its current id.
+    pub(super) fn was_damaged(&self) -> bool {
+        let Origin::Generated { reason, retired: Some(_) } = self.commits.store_identity().origin
+        else {
+            return false;
+        };
+        // A salvage that has lost the identity record has a reason other than `Salvaged`.
+        !matches!(reason, RenewalReason::Declared | RenewalReason::PeerSawMore)
+    }
+
+    /// Returns the table id above all that have rows in this store.
+    pub(super) fn first_free_table_id(&self) -> Result<u32, ProposeFailure> {
+        self.metadata_cache.first_free_table_id().map_err(|error| ProposeFailure::NoAgreement {
+            why: format!("the store of this node failed: {error}"),
+            may_have_applied: false,
+        })
+    }
+
     async fn run_reform(
         &self,
         known: ClusterMetadata,
         stores: Stores,
         id: ChangeId,
-        ids_skipped: u32,
+        may_lack_changes: bool,
         deadline: Instant,
     ) -> Outcome {
         let is_alone = stores.as_slice() == [self.commits.store_identity().store];
+        let first_free = self.first_free_table_id()?;
         // Nodes that have a refused generation can follow only a higher one.
         let refused = self.cluster.refused_metadata();
         let other = refused.map_or(Generation::FIRST, |it| it.value.version().generation);
@@ -77,11 +98,7 @@ impl Proposals {
             };
             next.epoch = acceptors.since().epoch;
             next.acceptors = acceptors;
-            let schema = next.schema_mut();
-            schema.next_table = schema.next_table.saturating_add(ids_skipped);
-            if schema.uses_indexes() {
-                schema.next_index = schema.next_index.saturating_add(ids_skipped);
-            }
+            skip_used_ids(next.schema_mut(), first_free, may_lack_changes);
             Ok(next)
         };
         let outcome = self.drive(proposer, steps, &BTreeMap::new(), make, deadline).await?;
@@ -90,6 +107,16 @@ impl Proposals {
             tracing::warn!(%error, "could not confirm this store's identity yet");
         }
         Ok(outcome)
+    }
+}
+
+/// Raises the id counters of a schema that may lack changes, or lacks ids below `first_free`.
+pub(super) fn skip_used_ids(schema: &mut Schema, first_free: u32, may_lack_changes: bool) {
+    if may_lack_changes || first_free > schema.next_table {
+        schema.next_table = schema.next_table.max(first_free).saturating_add(IDS_SKIPPED);
+        if schema.uses_indexes() {
+            schema.next_index = schema.next_index.saturating_add(IDS_SKIPPED);
+        }
     }
 }
 
