@@ -111,7 +111,7 @@ impl Repository {
             read => read?,
         }
         // A marker that stays only causes another upload.
-        let _ = self.runtime.block_on(self.delete(vec![object.marker(part.host)]));
+        let _ = self.runtime.block_on(self.delete(&mut [object.marker(part.host)].into()));
         Ok(())
     }
 }

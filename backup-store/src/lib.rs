@@ -26,6 +26,7 @@
 mod catalog;
 mod cipher;
 mod damage;
+mod deletion;
 mod document;
 mod download;
 mod error;

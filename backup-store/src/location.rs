@@ -24,7 +24,7 @@ use crate::objects::NODES;
 use crate::settings::Settings;
 
 /// The longest pause between two attempts of a request.
-const BACKOFF_MAX: Duration = Duration::from_secs(5);
+pub(crate) const BACKOFF_MAX: Duration = Duration::from_secs(5);
 
 /// The bit of a directory's mode that passes its group on to new files.
 const SETGID: u32 = 0o2000;

@@ -22,8 +22,9 @@ use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 use uuid::Uuid;
 
+use crate::deletion::is_refusal;
 use crate::error::RepositoryError;
-use crate::objects::{LOCKS, Repository, is_refusal};
+use crate::objects::{LOCKS, Repository};
 
 const RENEW_EVERY: Duration = Duration::from_secs(15);
 const GAP_MAX: Duration = Duration::from_mins(2);
@@ -148,11 +149,9 @@ impl Lock {
         let own = locks.iter().filter(|(name, _)| name.starts_with(&self.name));
         let now = own.map(|(_, lock)| seconds(lock)).max().ok_or_else(|| self.lost())?;
         let expired = locks.extract_if(.., |_, lock| is_longer(now - seconds(lock), EXPIRY));
-        let mut expired: Vec<_> = expired.map(|(_, lock)| lock).collect();
-        // The deletion ends at the first lock that a retention policy protects, which does no harm.
-        expired.sort_by_key(seconds);
-        let expired = expired.into_iter().map(|lock| lock.location).collect();
-        let _ = repository.runtime.block_on(repository.delete(expired));
+        let mut expired = expired.map(|(_, lock)| lock.location).collect();
+        // An expired lock that a retention policy protects does no harm.
+        let _ = repository.runtime.block_on(repository.delete(&mut expired));
         let names = locks.keys().filter_map(|name| name.split('.').next());
         let held = names.filter(|name| !locks.contains_key(&format!("{name}{ENDED}")));
         Ok(HeldLocks(held.map(str::to_owned).collect()))

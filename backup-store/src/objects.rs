@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::{StreamExt as _, TryStreamExt as _};
 use object_store::path::Path;
 use object_store::{ObjectMeta, ObjectStore};
 use serde::{Deserialize, Serialize};
@@ -12,6 +11,7 @@ use tokio::runtime::{Builder, Runtime};
 use uuid::Uuid;
 
 use crate::cipher::{EncryptionKey, SEAL_BYTES};
+use crate::deletion::is_refusal;
 use crate::error::RepositoryError;
 use crate::location::Location;
 use crate::settings::Settings;
@@ -49,6 +49,8 @@ pub struct Repository {
     pub(crate) store: Arc<dyn ObjectStore>,
     pub(crate) location: Location,
     settings: Settings,
+    /// How long a failed request, or a failed key of a bulk deletion, is retried.
+    pub(crate) patience: Duration,
     pub(crate) key: Option<EncryptionKey>,
     /// Its one thread serves the connections and renews the locks.
     pub(crate) runtime: Arc<Runtime>,
@@ -120,7 +122,7 @@ impl Repository {
         let mut builder = Builder::new_multi_thread();
         let runtime = builder.worker_threads(1).thread_name("repository").enable_all().build();
         let runtime = runtime.map_err(|error| failed(&error))?;
-        Ok(Self { store, location, settings, key: None, runtime: Arc::new(runtime) })
+        Ok(Self { store, location, settings, patience, key: None, runtime: Arc::new(runtime) })
     }
 
     /// Sets the repository's own key, which a command has unwrapped.
@@ -197,23 +199,6 @@ impl Repository {
         listed.retain(|name, _| is_object(name.strip_suffix(MARKER).unwrap_or(name)));
         Ok(NodeObjects(listed))
     }
-
-    /// Deletes objects, and ignores those that do not exist.
-    pub(crate) async fn delete(&self, paths: Vec<Path>) -> Result<(), RepositoryError> {
-        let Some(first) = paths.first().cloned() else { return Ok(()) };
-        let deleted = self.store.delete_stream(futures::stream::iter(paths).map(Ok).boxed());
-        let deleted = deleted.map(|outcome| match outcome {
-            Ok(_) | Err(object_store::Error::NotFound { .. }) => Ok(()),
-            Err(error) => Err(error),
-        });
-        deleted.try_collect::<()>().await.map_err(self.failed("delete", &first))
-    }
-}
-
-/// Under a retention policy, Google responds with the status 403, and Azure with 409.
-pub(crate) fn is_refusal(error: &object_store::Error) -> bool {
-    use object_store::Error::{AlreadyExists, PermissionDenied};
-    matches!(error, PermissionDenied { .. } | AlreadyExists { .. })
 }
 
 fn is_object(name: &str) -> bool {

@@ -120,9 +120,9 @@ impl Repository {
     pub fn prune(&self, surplus: Surplus) -> Result<Pruned, RepositoryError> {
         let lock = self.lock(PRUNE)?;
         let mut pruned = self.plan(surplus, &lock)?;
-        let records = pruned.backups.iter().map(|name| record_path(name)).collect();
+        let mut records = pruned.backups.iter().map(|name| record_path(name)).collect();
         lock.confirm()?;
-        self.runtime.block_on(self.delete(records))?;
+        self.runtime.block_on(self.delete(&mut records))?;
         if !pruned.is_postponed {
             self.sweep(&lock, &mut pruned)?;
         }
@@ -156,27 +156,26 @@ impl Repository {
         let (by_host, nodes) = (Backup::parts_by_host(&backups), NODES.into());
         let listed = self.runtime.block_on(self.store.list_with_delimiter(Some(&nodes)));
         let folders = listed.map_err(self.failed("list", &nodes))?.common_prefixes;
+        let mut refusal = None;
         for host in folders.iter().filter_map(|it| Uuid::try_parse(it.filename()?).ok()) {
             let parts = by_host.get(&host).map(Vec::as_slice).unwrap_or_default();
             for objects in self.unused(host, parts)?.chunks(DELETED_AT_ONCE) {
                 lock.confirm()?;
-                let paths = objects.iter().map(|object| object.location.clone()).collect();
-                match self.runtime.block_on(self.delete(paths)) {
-                    // A retention policy protects the younger objects too.
-                    Err(error @ RepositoryError::Refused { .. }) => {
-                        pruned.warnings.push(format!("some unused files stay: {error}"));
-                        break;
-                    }
+                let mut left = objects.iter().map(|object| object.location.clone()).collect();
+                match self.runtime.block_on(self.delete(&mut left)) {
+                    Err(error @ RepositoryError::Refused { .. }) => refusal = Some(error),
                     deleted => deleted?,
                 }
-                pruned.bytes += objects.iter().map(|object| object.size).sum::<u64>();
+                let deleted = objects.iter().filter(|object| !left.contains(&object.location));
+                pruned.bytes += deleted.map(|object| object.size).sum::<u64>();
             }
         }
+        pruned.warnings.extend(refusal.map(|error| format!("some unused files stay: {error}")));
         Ok(())
     }
 
-    /// Returns the objects of a node that none of its `parts` needs, oldest first. A marker is
-    /// unused only once its object is gone, so an interrupted sweep leaves no damage unmarked.
+    /// Returns the objects of a node that none of its `parts` needs. A marker is unused only once
+    /// its object is gone, so an interrupted sweep leaves no damage unmarked.
     fn unused(
         &self,
         host: Uuid,
@@ -195,8 +194,6 @@ impl Repository {
                 unused.remove(&object.name);
             }
         }
-        let mut unused: Vec<_> = unused.into_iter().map(|name| stored[name].clone()).collect();
-        unused.sort_by_key(|object| object.last_modified);
-        Ok(unused)
+        Ok(unused.into_iter().map(|name| stored[name].clone()).collect())
     }
 }

@@ -1,5 +1,6 @@
 //! Tests whole repositories in a directory. `tests/long/backup/` has those with an S3 server.
 
+mod bulk_deletes;
 mod encrypted;
 mod write_once;
 

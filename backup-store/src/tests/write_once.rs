@@ -7,7 +7,7 @@ use std::net::TcpListener;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use futures::stream::{BoxStream, StreamExt as _};
+use futures::stream::BoxStream;
 use object_store::path::Path;
 use object_store::{
     CopyOptions, Error, GetOptions, GetResult, ListResult, MultipartUpload, ObjectMeta,
@@ -15,11 +15,18 @@ use object_store::{
     PutResult, Result,
 };
 
+use super::bulk_deletes::{CLOUDS, Cloud};
 use super::*;
 
-/// Refuses to delete an object. Its function decides the mode of each write, or refuses it.
+/// A directory that restricts writes and deletions.
 #[derive(Debug)]
-struct Restricted(Arc<dyn ObjectStore>, WriteRule);
+pub(super) struct Restricted {
+    pub(super) files: Arc<dyn ObjectStore>,
+    /// The client of a [`Cloud`], which reports a failed deletion as it does in production.
+    pub(super) deleter: Arc<dyn ObjectStore>,
+    /// Decides the mode of each write, or refuses it.
+    pub(super) write_rule: WriteRule,
+}
 
 type WriteRule = fn(&Path, PutMode) -> Result<PutMode>;
 
@@ -27,6 +34,20 @@ impl fmt::Display for Restricted {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Restricted")
     }
+}
+
+/// Returns the repository in a store that refuses every deletion.
+fn retaining(
+    cloud: Cloud,
+    home: &TempDir,
+    repository: &Repository,
+    write_rule: WriteRule,
+) -> Repository {
+    let deleter = cloud.deleter(home, repository, move |_| Some(cloud.refusal));
+    let files = Arc::clone(&repository.store);
+    let mut retaining = repository.clone();
+    retaining.store = Arc::new(Restricted { files, deleter, write_rule });
+    retaining
 }
 
 fn refuse<T>(path: &Path) -> Result<T> {
@@ -41,7 +62,7 @@ impl ObjectStore for Restricted {
         content: PutPayload,
         options: PutOptions,
     ) -> Result<PutResult> {
-        self.0.put_opts(path, content, self.1(path, options.mode)?.into()).await
+        self.files.put_opts(path, content, (self.write_rule)(path, options.mode)?.into()).await
     }
 
     async fn put_multipart_opts(
@@ -53,22 +74,22 @@ impl ObjectStore for Restricted {
     }
 
     async fn get_opts(&self, path: &Path, options: GetOptions) -> Result<GetResult> {
-        self.0.get_opts(path, options).await
+        self.files.get_opts(path, options).await
     }
 
     fn delete_stream(
         &self,
         paths: BoxStream<'static, Result<Path>>,
     ) -> BoxStream<'static, Result<Path>> {
-        paths.map(|path| refuse(&path?)).boxed()
+        self.deleter.delete_stream(paths)
     }
 
     fn list(&self, prefix: Option<&Path>) -> BoxStream<'static, Result<ObjectMeta>> {
-        self.0.list(prefix)
+        self.files.list(prefix)
     }
 
     async fn list_with_delimiter(&self, prefix: Option<&Path>) -> Result<ListResult> {
-        self.0.list_with_delimiter(prefix).await
+        self.files.list_with_delimiter(prefix).await
     }
 
     async fn copy_opts(&self, _: &Path, to: &Path, _: CopyOptions) -> Result<()> {
@@ -78,9 +99,14 @@ impl ObjectStore for Restricted {
 
 #[test]
 fn under_a_retention_policy_backups_complete_locks_end_and_damage_is_avoided() {
+    for cloud in CLOUDS {
+        back_up_under_a_retention_policy(cloud);
+    }
+}
+
+fn back_up_under_a_retention_policy(cloud: Cloud) {
     let (home, expired) = repository();
-    let mut repository = expired.clone();
-    repository.store = Arc::new(Restricted(Arc::clone(&expired.store), |_, _| Ok(PutMode::Create)));
+    let repository = retaining(cloud, &home, &expired, |_, _| Ok(PutMode::Create));
     let files = [("1.sst", &b"one"[..]), ("twin", b"same"), ("other twin", b"same")];
     take(&repository, "1", &files);
     fs::write(object_with(&home, b"one"), "onE").unwrap();
@@ -95,7 +121,7 @@ fn under_a_retention_policy_backups_complete_locks_end_and_damage_is_avoided() {
     upload(&repository, &[("2.sst", b"abandoned")]);
     assert!(repository.prune(outdated(&[])).unwrap().is_postponed);
     drop(running);
-    assert!(repository.prune(outdated(&[])).unwrap().warnings[0].contains("retained"));
+    assert!(repository.prune(outdated(&[])).unwrap().warnings[0].contains("the reason"));
     assert!(matches!(repository.prune(outdated(&["1"])), Err(RepositoryError::Refused { .. })));
 
     // The second prune removes the marker.
@@ -121,8 +147,8 @@ fn first_backups_agree_on_a_key_without_conditional_writes() {
     };
     let key = EncryptionKey([1; 32]);
     for rule in [refusing, ignoring] {
-        let (_home, mut repository) = repository();
-        repository.store = Arc::new(Restricted(Arc::clone(&repository.store), rule));
+        let (home, repository) = repository();
+        let repository = retaining(CLOUDS[0], &home, &repository, rule);
         let open = || repository.clone().unlock(Some(&key)).unwrap();
         let back_up = |name: &str| {
             repository.create_key(&key, || {}).unwrap();
