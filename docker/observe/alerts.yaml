@@ -81,6 +81,10 @@ groups:
         expr: increase(starling_store_salvages_total[1h]) > 0
         annotations:
           summary: "the disk of {{ $labels.instance }} has returned damaged data"
+      - alert: WritesMayBeLost
+        expr: starling_loss_reported > 0
+        annotations:
+          summary: "{{ $labels.instance }} may have lost acknowledged writes: `starling status` says what to do"
       - alert: NetworkDamaged
         expr: increase(starling_peer_connections_corrupt_total[10m]) > 0
         annotations:

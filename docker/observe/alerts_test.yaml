@@ -122,6 +122,8 @@ tests:
         values: 0x4 1x9
       - series: 'starling_store_salvages_total{instance="a"}'
         values: 0x4 1x9
+      - series: 'starling_loss_reported{instance="a"}'
+        values: 0x4 1x9
       - series: 'starling_peer_connections_corrupt_total{instance="a"}'
         values: 0x4 1x9
     promql_expr_test:
@@ -133,6 +135,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="WritesRefusedForSpace", instance="a"}', value: 1}
           - {labels: '{alertname="StoreDamaged", instance="a"}', value: 1}
+          - {labels: '{alertname="WritesMayBeLost", instance="a"}', value: 1}
           - {labels: '{alertname="NetworkDamaged", instance="a"}', value: 1}
   - name: conditions that are reported when they last
     interval: 1m

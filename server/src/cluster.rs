@@ -57,6 +57,8 @@ pub struct Cluster {
     clock_bounds: Mutex<BTreeMap<StoreId, i64>>,
     /// Each node's setting of `tables.default_conflict`.
     default_conflicts: Mutex<BTreeMap<HostId, String>>,
+    /// What each node reports about acknowledged writes that may be lost.
+    losses: Mutex<BTreeMap<HostId, String>>,
     /// The features that each node has announced.
     features: ArcSwap<BTreeMap<HostId, Features>>,
     /// When each down node was first seen to be down.
@@ -104,6 +106,7 @@ impl Cluster {
             peer_metadata: ArcSwap::default(),
             clock_bounds: Mutex::default(),
             default_conflicts: Mutex::default(),
+            losses: Mutex::default(),
             features: ArcSwap::default(),
             silent: Mutex::default(),
             heard: Mutex::default(),
@@ -307,6 +310,20 @@ impl Cluster {
     pub fn default_conflict_of(&self, host: HostId) -> Option<String> {
         let known = self.default_conflicts.lock();
         known.get(&host).cloned()
+    }
+
+    /// Records a node's report of a possible loss. An empty text withdraws it.
+    pub fn note_loss(&self, host: HostId, text: &str) {
+        let mut known = self.losses.lock();
+        known.remove(&host);
+        if !text.is_empty() && known.len() < TRACKED_MAX {
+            known.insert(host, text.to_owned());
+        }
+    }
+
+    /// Returns a node's report of a possible loss, as a sentence without its subject.
+    pub fn loss_of(&self, host: HostId) -> Option<String> {
+        self.losses.lock().get(&host).cloned()
     }
 
     /// Returns the highest known persisted clock bound of each store.

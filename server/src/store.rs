@@ -19,6 +19,8 @@
 //!              unreadable/ the originals of files that had bad sectors
 //!          rows.damaged-3/ a damaged store, kept for inspection
 //!              RECOVERED   other replicas had its rows: the next salvage deletes it
+//!              LOSS        acknowledged writes may be lost: the status reports that
+//!          rows.loss/LOSS  the same report, after a loss that has left no damaged store
 //! ```
 //!
 //! This module reads the clock only to number change log entries, and takes
@@ -35,6 +37,7 @@ pub mod hint_targets;
 pub mod identity;
 pub mod index;
 pub mod journal;
+pub mod loss;
 pub mod marks;
 mod merge;
 pub mod os_cache;

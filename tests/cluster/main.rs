@@ -23,6 +23,7 @@ mod expiry;
 mod formation;
 mod handoff;
 mod indexes;
+mod losses;
 mod lost_datacenter;
 mod lww;
 mod many_keys;

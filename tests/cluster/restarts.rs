@@ -9,6 +9,8 @@ use harness::commands::succeed_on;
 use harness::damage::Kind;
 use harness::{Cluster, Consistency, log, place, wait};
 
+use crate::losses;
+
 #[test]
 fn imported_rows_survive_a_kill_of_all_nodes_and_are_exported_again() -> Result<()> {
     let builder = Cluster::builder("restarts");
@@ -52,6 +54,12 @@ fn a_node_that_has_lost_writes_without_another_replica_logs_an_error() -> Result
         })?;
         ensure!(line.contains("ERROR") && line.contains(r#"keyspaces=["app"]"#), "{line}");
         ensure!(!node.log()?.contains("recovered all rows"));
+        losses::expect_reports(&cluster, &[(nodes - 1, "rows.loss")])?;
+        cluster.kill_all()?;
+        cluster.rejoin_all()?;
+        losses::expect_reports(&cluster, &[(nodes - 1, "rows.loss")])?;
+        std::fs::remove_dir_all(cluster.node(nodes - 1).data_dir().join("rows.loss"))?;
+        losses::expect_reports(&cluster, &[])?;
         cluster.finish()?;
     }
     Ok(())

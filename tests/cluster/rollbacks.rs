@@ -288,7 +288,7 @@ fn a_change_position_survives_a_marked_copy_that_is_refused_first() -> Result<()
 
 #[test]
 fn a_whole_cluster_starts_from_copies_of_different_times() -> Result<()> {
-    let builder = builder("rollback-all").listed(&["reform", "no majority"]);
+    let builder = builder("rollback-all").listed(&["reform", "no majority", log::LOST_WRITES]);
     let mut cluster = builder.start_app(&[TABLE])?;
     let directory = cluster.node(0).data_dir();
     for (path, why) in [(directory.join("typo"), "`identity`"), (directory, "is in use by")] {
@@ -318,6 +318,8 @@ fn a_whole_cluster_starts_from_copies_of_different_times() -> Result<()> {
     for node in cluster.nodes() {
         assert_eq!(keys(node, Consistency::One)?, ["0", "1", "2"]);
     }
+    // The operator has declared this loss, so the status does not report it.
+    cluster.command(0, &["status"])?;
     cluster.define(&["CREATE TABLE app.later (k int PRIMARY KEY)"])?;
     cluster.finish()
 }

@@ -54,6 +54,9 @@ pub struct Status {
     /// Recommended changes to a healthy cluster, such as more replicas, one sentence each.
     #[serde(default)]
     pub advice: Vec<String>,
+    /// The problems about acknowledged writes that may be lost, one for each node that reports it.
+    #[serde(default)]
+    pub losses: Vec<String>,
 }
 
 /// A registered node.

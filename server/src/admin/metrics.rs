@@ -257,6 +257,8 @@ fn repair(registry: &mut Registry, state: &AdminState) {
     gauge(registry, "repair_behind_seconds", help, lag.behind.as_secs());
     gauge(registry, "unreadable_rows", "Stored rows known to be unreadable", all.unreadable());
     gauge(registry, "fenced", "1 while lost rows are recovered", u64::from(all.fence().is_up()));
+    let help = "1 while this node reports that acknowledged writes may be lost";
+    gauge(registry, "loss_reported", help, u64::from(all.check_loss_reports()));
 }
 
 fn clients(registry: &mut Registry, state: &AdminState) {

@@ -134,6 +134,7 @@ impl AdminState {
         let skews = self.skews.all().into_iter();
         let refused = self.cluster.refusals().recent(self.clock.now());
         let problems = snapshot.as_ref().map_or(Vec::new(), |s| self.problems(s, recovering));
+        let losses = snapshot.as_ref().map_or(Vec::new(), |snapshot| self.losses(snapshot));
         Status {
             cluster: snapshot.as_ref().map_or(String::new(), |s| s.value.name.clone()),
             cluster_id: snapshot.as_ref().map(|s| s.value.cluster_id.to_string()),
@@ -141,7 +142,7 @@ impl AdminState {
             formed: snapshot.as_ref().is_some_and(|s| s.value.is_formed()),
             ready: unready.is_none(),
             reason: unready.or_else(|| self.remark(snapshot.as_deref())).unwrap_or_default(),
-            problems: [problems, refused.clone()].concat(),
+            problems: [losses.clone(), problems, refused.clone()].concat(),
             refused,
             logged_batches: self.replica.batch_log().waiting().all,
             moves: snapshot.as_ref().map_or(Vec::new(), |s| moves::describe(&self.cluster, s)),
@@ -157,6 +158,7 @@ impl AdminState {
                 .map(|(host, skew_us)| (host.to_string(), skew_ms(skew_us)))
                 .collect(),
             advice: snapshot.as_ref().map_or(Vec::new(), |s| plan::replication_advice(&s.value)),
+            losses,
         }
     }
 
@@ -197,6 +199,15 @@ impl AdminState {
         let behind = self.late_batches().into_iter().chain(self.kept_old_rows()).chain(behind);
         let keys = self.security.iter().flat_map(|security| security.warnings());
         outage.into_iter().chain(keys).chain(remarks).chain(metadata).chain(behind).collect()
+    }
+
+    /// Returns the members' reports that acknowledged writes may be lost.
+    fn losses(&self, snapshot: &Snapshot) -> Vec<String> {
+        self.anti_entropy.check_loss_reports();
+        let reports = snapshot.value.members.iter().filter_map(|member| {
+            Some(format!("{} {}", member.internode, self.cluster.loss_of(member.host)?))
+        });
+        reports.collect()
     }
 
     fn kept_old_rows(&self) -> Option<String> {

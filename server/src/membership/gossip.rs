@@ -65,6 +65,10 @@ const OBSTACLE_KEY: &str = "obstacle";
 const DISK_KEY: &str = "disk";
 const SICK: &str = "sick";
 
+/// The gossip key for a node's report that acknowledged writes may be lost. It is absent until the
+/// first report, and empty after its end.
+const LOSS_KEY: &str = "loss";
+
 /// The gossip key for the id of a reform that lacks changes which the node has.
 const REFUSED_KEY: &str = "refused";
 
@@ -255,6 +259,7 @@ async fn tell(handle: &ChitchatHandle, cluster: &Cluster, phase: &Phase) {
     let store = snapshot.member(cluster.me()).map(|member| member.store);
     let bound = store.and_then(|store| Some((store, cluster.clock_bound_of(store)?)));
     let conflict = cluster.default_conflict_of(cluster.me());
+    let loss = cluster.loss_of(cluster.me()).unwrap_or_default();
     let refused = cluster.refused_metadata().filter(|refused| {
         let is_reform = refused.value.acceptors.since().generation != announced.version.generation;
         is_reform && refused.value.changes.lineage(&snapshot.value.changes) == Lineage::Diverged
@@ -277,6 +282,9 @@ async fn tell(handle: &ChitchatHandle, cluster: &Cluster, phase: &Phase) {
                 let obstacle = phase.obstacle().unwrap_or_default();
                 let obstacle: String = obstacle.chars().take(OBSTACLE_CHARS_MAX).collect();
                 chitchat.self_node_state().set(OBSTACLE_KEY, obstacle);
+            }
+            if !loss.is_empty() || chitchat.self_node_state().contains_key(LOSS_KEY) {
+                chitchat.self_node_state().set(LOSS_KEY, &loss);
             }
             if let Some(conflict) = &conflict {
                 chitchat.self_node_state().set(CONFLICT_KEY, conflict);
@@ -373,6 +381,7 @@ impl Watcher {
             }
             if host != self.cluster.me() {
                 self.cluster.note_disk(host, state.get(DISK_KEY) == Some(SICK));
+                self.cluster.note_loss(host, state.get(LOSS_KEY).unwrap_or_default());
             }
             if let Some(conflict) = state.get(CONFLICT_KEY) {
                 self.cluster.note_default_conflict(host, conflict);

@@ -4,6 +4,7 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
 use super::engine::EngineError;
+use super::loss;
 
 /// The name prefix of damaged stores.
 const PREFIX: &str = "rows.damaged-";
@@ -32,11 +33,17 @@ pub(super) fn next_path(home: &Path) -> Result<PathBuf, EngineError> {
 /// Returns the damaged stores that may be deleted.
 pub(super) fn released(home: &Path) -> Result<Vec<PathBuf>, EngineError> {
     let paths = list(home)?.into_iter().map(|(_, path)| path);
-    Ok(paths.filter(|path| path.join(RELEASED).exists()).collect())
+    Ok(paths.filter(|path| path.join(RELEASED).exists() && !loss::is_reported(path)).collect())
+}
+
+/// Returns the latest damaged store, unless other replicas had its rows.
+pub(super) fn last_unreleased(home: &Path) -> Result<Option<PathBuf>, EngineError> {
+    let last = list(home)?.pop().map(|(_, path)| path);
+    Ok(last.filter(|path| !path.join(RELEASED).exists()))
 }
 
 /// Returns the damaged stores, ordered by number.
-fn list(home: &Path) -> Result<Vec<(u64, PathBuf)>, EngineError> {
+pub(super) fn list(home: &Path) -> Result<Vec<(u64, PathBuf)>, EngineError> {
     let failed = |error| EngineError::io(&error, &format!("list {}", home.display()));
     let mut found = Vec::new();
     for entry in fs::read_dir(home).map_err(failed)? {

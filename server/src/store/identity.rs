@@ -24,6 +24,7 @@ use schema::KeyRange;
 
 use super::directory::Directory;
 use super::engine::{Batch, Durability, Engine, EngineError, Family, Recovery};
+use super::records::declared::{self, Declaration};
 use super::records::old_copy::OldCopy;
 use super::records::{lone_writes, recovered, suspect_ranges};
 use super::runs::{RunStart, Runs};
@@ -319,6 +320,12 @@ impl Identity {
         } else if runs.is_refused() || refused.is_some() {
             let tables = refused.unwrap_or_else(|| UNNAMED_TABLES.to_owned());
             return Err(IdentityError::PredatesPurge { tables }.with_lone_writes(engine));
+        }
+        if let Origin::Generated { reason, .. } = current.origin
+            && !current.is_of_new_node()
+        {
+            let is_declared = reason == RenewalReason::Declared;
+            declared::set(&mut batch, is_declared.then_some(Declaration::RolledBack));
         }
         if runs.follows_unlisted() {
             // The journal lacks the writes of that run.

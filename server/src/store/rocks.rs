@@ -39,6 +39,7 @@ mod uncached;
 mod visibility;
 mod write;
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -53,6 +54,7 @@ use super::engine::{
     Batch, Durability, Engine, EngineError, EngineStats, Family, Maintenance, ReadCounters,
     Recovery, RowSnapshot, RowSpan, SortedFile, SortedRows, Space, Tier, Visitor,
 };
+use super::loss::{self, LossReport};
 use super::merge::MergeCounters;
 use super::watermark::Watermark;
 use super::{damaged, salvage};
@@ -501,6 +503,14 @@ impl Maintenance for RocksEngine {
 
     fn release_damaged(&self) {
         damaged::release(&self.path);
+    }
+
+    fn report_loss(&self, report: &LossReport) -> Result<(), EngineError> {
+        loss::report(&self.path, report)
+    }
+
+    fn loss_reports(&self) -> Result<BTreeMap<PathBuf, LossReport>, EngineError> {
+        loss::reports(&self.path)
     }
 
     fn watch_damage(&self) -> watch::Receiver<Option<String>> {

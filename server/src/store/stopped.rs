@@ -10,6 +10,7 @@ use super::directory::{DataDirectory, Directory as _, read_small};
 use super::engine::{Batch, Durability, Engine, Family, Recovery};
 use super::identity::{self, Record};
 use super::records::clock_bound;
+use super::records::declared::{self, Declaration};
 use super::records::old_copy::{OldCopy, is_in_doubt};
 use super::records::peer_places::PeerPlaces;
 use super::rocks::{RocksEngine, RocksOptions};
@@ -67,6 +68,7 @@ impl StoppedStore {
         Runs::forget(&mut batch);
         PeerPlaces::forget(&mut batch);
         OldCopy::forget(&mut batch);
+        declared::set(&mut batch, Some(Declaration::Cloned));
         let record = Record { store, ..self.record }.encode();
         batch.put(Family::Local, identity::NAME, record.clone());
         self.engine.commit(&batch, Durability::Synced)?;

@@ -24,6 +24,7 @@ mod fenced;
 mod history;
 mod kept_trees;
 mod lag;
+mod losses;
 mod moved;
 mod peers;
 mod pieces;
@@ -54,6 +55,7 @@ use self::fenced::Recovery;
 use self::history::RepairHistory;
 use self::kept_trees::KeptTrees;
 use self::lag::Lags;
+use self::losses::Losses;
 use self::recent::PeerLocks;
 use self::round::Rounds;
 use self::session::SessionOutcome;
@@ -113,6 +115,7 @@ pub struct AntiEntropy {
     digests: Arc<Digests>,
     /// Raised while the local replica may lack acknowledged writes.
     fence: Arc<Fence>,
+    losses: Losses,
     scrub: Arc<Scrub>,
     /// Recovers the Paxos state of a fenced store. Only tests of repair itself leave it out.
     serial: Option<Arc<Serial>>,
@@ -184,6 +187,7 @@ impl AntiEntropy {
             metadata_cache,
             digests,
             fence,
+            losses: Losses::load(node.clone()),
             scrub,
             serial,
             begun: clock.now(),
@@ -204,6 +208,12 @@ impl AntiEntropy {
     /// Returns this node's fence.
     pub fn fence(&self) -> &Arc<Fence> {
         &self.fence
+    }
+
+    /// Withdraws this node's reports of lost writes that the operator has deleted. Returns whether
+    /// any is left.
+    pub fn check_loss_reports(&self) -> bool {
+        self.losses.check()
     }
 
     /// Returns the counters.
@@ -271,6 +281,7 @@ impl AntiEntropy {
             self.keep_collecting(),
             self.keep_saving(),
             self.keep_verifying(),
+            self.losses.keep_checking(),
             background,
             rounds
         );

@@ -164,6 +164,8 @@ pub(super) fn salvage_bad_sector(cluster: &mut Cluster, victim: usize) -> Result
     })?;
     Sickness::FailingReads.end(node)?;
     cluster.wait_ready()?;
+    let reported = retry(|| admin::gauge(address, "starling_loss_reported"))?;
+    ensure!(reported == 0, "{address} reports a loss, although the other replicas are intact");
     let damaged = cluster.nodes()[victim].data_dir().join("rows.damaged-1");
     retry(|| fs::remove_dir_all(&damaged).context("the damaged store was not kept"))?;
     if before.acceptors.contains(&before.store) {

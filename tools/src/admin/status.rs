@@ -27,7 +27,8 @@ pub struct StatusArgs {
     wide: bool,
 }
 
-/// Runs `starling status`. Fails if the node is not serving clients, or a node is down or refused.
+/// Runs `starling status`. Fails if the node is not serving clients, a node is down or refused, or
+/// acknowledged writes may be lost.
 pub fn status(args: &StatusArgs) -> Exit {
     let admin = args.node.admin();
     if args.ready {
@@ -55,10 +56,11 @@ pub fn status(args: &StatusArgs) -> Exit {
     }
 }
 
-/// Whether the node is serving clients, all members are up and no node is refused.
+/// Whether the node is serving clients, all members are up, no node is refused and none reports a
+/// loss.
 fn is_well(status: &Status) -> bool {
     let are_up = status.members.iter().all(MemberStatus::is_up);
-    status.ready && are_up && status.refused.is_empty()
+    status.ready && are_up && status.refused.is_empty() && status.losses.is_empty()
 }
 
 fn wide_text(status: &Status) -> String {

@@ -3,8 +3,9 @@
 //! Invariant: none of these operations changes the rows that a reader sees. The caches above the
 //! engine therefore need not know about them.
 
+use std::collections::BTreeMap;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use schema::{KeyRange, TableEpoch};
 use tokio::sync::watch;
@@ -12,6 +13,7 @@ use tokio::sync::watch;
 use super::{EngineError, EngineStats, Family, Recovery, Space};
 use crate::durations::Durations;
 use crate::memory::MemoryUse;
+use crate::store::loss::LossReport;
 
 /// The operations on an engine's files. The defaults suit an engine in memory.
 pub trait Maintenance: Send + Sync {
@@ -136,6 +138,22 @@ pub trait Maintenance: Send + Sync {
 
     /// Lets the next salvage delete the last damaged store, because other replicas had its rows.
     fn release_damaged(&self) {}
+
+    /// Durably records that acknowledged writes may be lost; see [`crate::store::loss`].
+    ///
+    /// # Errors
+    /// A disk error.
+    fn report_loss(&self, _report: &LossReport) -> Result<(), EngineError> {
+        Ok(())
+    }
+
+    /// Returns the reports of losses, each with the directory whose deletion ends it.
+    ///
+    /// # Errors
+    /// A disk error.
+    fn loss_reports(&self) -> Result<BTreeMap<PathBuf, LossReport>, EngineError> {
+        Ok(BTreeMap::new())
+    }
 
     /// Subscribes to the first corruption or lasting read error, after which the node must restart.
     /// Even then, a read returns correct data or an error.

@@ -11,7 +11,7 @@
 use bytes::Bytes;
 use ring::StoreId;
 
-use super::suspect_ranges;
+use super::{declared, suspect_ranges};
 use crate::store::commit::{Mutation, WriteTxn};
 use crate::store::engine::{Batch, Engine, EngineError, Family};
 
@@ -45,6 +45,7 @@ impl Mutation for NoteRecovered {
         if txn.store() == self.0 {
             txn.put(Family::Local, KEY, encode(self.0));
             suspect_ranges::forget(txn);
+            declared::forget(txn);
         }
     }
 }

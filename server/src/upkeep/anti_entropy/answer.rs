@@ -34,7 +34,8 @@ struct Responder<'a> {
 
 impl AntiEntropy {
     /// Handles an encoded request. Returns a flag and the encoded response. The flag is set if this
-    /// node may have lost rows, because it is fenced or cannot read some of the requested rows.
+    /// node may have lost rows, because it is fenced or cannot read some of the requested rows. It
+    /// is also set for a fenced store that may have lost the same rows as this one.
     ///
     /// # Errors
     /// A [`Refusal`]. In particular, a fenced node serves only other fenced nodes.
@@ -65,6 +66,8 @@ impl AntiEntropy {
         if is_lacking && !header.is_fenced && !reads_nothing {
             return Err(Refusal::Fenced);
         }
+        let is_lacking =
+            is_lacking || (header.is_fenced && self.losses.is_shared_with(header.from));
         let position = self.collect_changes();
         let mut responder =
             Responder { service: self, snapshot: &snapshot, from, header, is_lacking };

@@ -1,16 +1,18 @@
 //! Recovery of a fenced store: the node pulls all rows from its peers and sends none.
 //!
 //! ```text
-//! no table has another replica                          log an error, and lower the fence
+//! no table has another replica                          report a loss, and lower the fence
 //! half of the replicas, rounded up, are unfenced        pull the ring partition from them
-//! too few are unfenced, but all replicas are live       pull from all of them, fenced or not
+//! too few are unfenced, but all replicas are live       pull from all of them, and report a loss
 //! too few are unfenced, and some replicas are down      wait
 //! ```
 //!
 //! Suppose that this store acknowledged a `QUORUM` write and then lost it. At least half of the
 //! replicas, rounded down, still have the write. Any half of the replicas, rounded up and not
 //! counting this node, therefore includes one of them. A single live replica is not enough, because
-//! it may be the one that missed the write.
+//! it may be the one that missed the write. A fenced replica is no proof either, because it may
+//! have lost the same write. The report of such a possible loss (`losses`) is on disk before the
+//! fence is lowered.
 //!
 //! Before the fence is lowered, resurrected rows are removed (`suspect_ranges`), and lost hints are
 //! restored for the rows held as a stand-in. Last, the Paxos terms that the store may have promised
@@ -29,7 +31,10 @@ use super::shared_ranges::{SharedRanges, lists_of, shares};
 use crate::faults::{Faults, plant};
 use crate::membership::LISTEN_MAX;
 use crate::replica::GroupId;
+use crate::store::engine::EngineError;
 use crate::store::identity::{Origin, RenewalReason, StoreIdentity};
+use crate::store::loss::LossReport;
+use crate::store::records::declared::{Declaration, declaration};
 
 /// The maximum number of ring partitions pulled in one session.
 const PARTITIONS_TOGETHER: usize = 16;
@@ -43,6 +48,8 @@ pub(super) struct Recovery<'a> {
     store: Option<StoreId>,
     /// Completed pulls from unfenced peers. They stay valid as long as the store id is the same.
     complete: BTreeSet<Source>,
+    /// The keyspaces for which any attempt had to rely on fenced peers, and their stores.
+    pub(super) unproven: LossReport,
     /// The key ranges that may still contain resurrected rows. `None` until they are loaded.
     suspect_ranges: Option<Vec<KeyRange>>,
     /// The Paxos groups that have had a term without this store.
@@ -54,6 +61,7 @@ pub(super) struct Recovery<'a> {
 /// The other replicas of a ring partition.
 #[derive(Debug, Default)]
 struct PeerReplicas {
+    keyspace: String,
     /// The replica sets that include this node, with this node removed. There can be two during a
     /// move.
     lists: Vec<Vec<HostId>>,
@@ -65,10 +73,11 @@ struct PeerReplicas {
 
 impl PeerReplicas {
     /// Creates the value from a ring partition's replica sets, with no replica marked live yet.
-    fn of(lists: Vec<Vec<HostId>>, me: HostId) -> Self {
+    fn of(share: &SharedRanges, lists: Vec<Vec<HostId>>, me: HostId) -> Self {
+        let keyspace = share.table.split('.').next().unwrap_or_default().to_owned();
         let mine = lists.into_iter().filter(|list| list.contains(&me));
         let others = mine.map(|list| list.into_iter().filter(|host| *host != me).collect());
-        Self { lists: others.collect(), ..Self::default() }
+        Self { keyspace, lists: others.collect(), ..Self::default() }
     }
 
     /// Returns whether the unfenced replicas `hosts` make up half of each replica set, rounded up.
@@ -104,6 +113,7 @@ impl<'a> Recovery<'a> {
             service,
             store: None,
             complete: BTreeSet::new(),
+            unproven: LossReport::default(),
             suspect_ranges: None,
             settled: BTreeSet::new(),
             has_logged: false,
@@ -157,9 +167,15 @@ impl<'a> Recovery<'a> {
         // The journal may know hashes of rows that were lost or removed.
         self.service.forget_hashes();
         self.service.journal(Journal::reset);
-        let has_reported_loss = report_loss(&snapshot, store_identity);
+        let is_whole = match self.report_loss(&snapshot, store_identity) {
+            Ok(may_have_lost) => !may_have_lost,
+            Err(error) => {
+                tracing::warn!(%error, "could not record that writes may be lost, will retry");
+                return false;
+            }
+        };
         let is_lowered = self.lower_fence(store_identity.store).await;
-        if is_lowered && !has_reported_loss {
+        if is_lowered && is_whole {
             tracing::info!(store = %store_identity.store, "recovered all rows from the other replicas");
             if let Origin::Generated { reason: RenewalReason::Salvaged, .. } = store_identity.origin
             {
@@ -167,6 +183,41 @@ impl<'a> Recovery<'a> {
             }
         }
         is_lowered
+    }
+
+    /// Reports the writes that may be lost, and returns whether there may be any.
+    fn report_loss(&self, snapshot: &Snapshot, me: StoreIdentity) -> Result<bool, EngineError> {
+        let losses = &self.service.losses;
+        let declared = declaration(self.service.node.replica.engine().as_ref());
+        let mut report = LossReport {
+            keyspaces: unreplicated_keyspaces(snapshot, me.host),
+            stores: [me.store].into(),
+        };
+        // All nodes of a clone are fenced, although none has lost anything.
+        if declared != Some(Declaration::Cloned) {
+            report.add(&self.unproven);
+        }
+        // A lone node also has the only copy of the schema.
+        if report.keyspaces.is_empty() && snapshot.value.members.len() > 1 {
+            // An earlier process may have reported a loss, and ended before it lowered the fence.
+            return Ok(losses.is_shared_with(me.store));
+        }
+        // An operator who has gone back to a copy needs no reminder.
+        if declared.is_none() {
+            losses.report(&report)?;
+        }
+        losses.share_with(&report.stores);
+        let cause = match me.origin {
+            Origin::Generated { reason, .. } => Some(reason.to_string()),
+            Origin::Kept => None,
+        };
+        tracing::error!(
+            cause,
+            keyspaces = ?Vec::from_iter(&report.keyspaces),
+            "acknowledged writes may be lost, and no other replica has them: check the rows, or \
+             restore a backup"
+        );
+        Ok(true)
     }
 
     /// Asks a peer whether it is fenced. Returns `None` if the request fails.
@@ -246,7 +297,7 @@ impl<'a> Recovery<'a> {
                     lists
                 };
                 let others = partitions.entry((share.table_epoch, *partition));
-                let others = others.or_insert_with(|| PeerReplicas::of(lists(), me));
+                let others = others.or_insert_with(|| PeerReplicas::of(share, lists(), me));
                 match are_fenced.get(&share.peer).copied().flatten() {
                     Some(false) => others.whole.push(share.peer),
                     Some(true) => others.fenced.push(share.peer),
@@ -271,21 +322,30 @@ impl<'a> Recovery<'a> {
                 let outcome = self.service.run_session(&part, Mode::Pull).await;
                 if outcome.failure.is_none() {
                     let sources = part.partitions.iter();
-                    given.extend(sources.map(|number| (part.table_epoch, part.peer, *number)));
+                    let sources = sources.map(|number| (part.table_epoch, part.peer, *number));
+                    if are_fenced[&part.peer] == Some(false) && !outcome.is_peer_lacking {
+                        self.complete.extend(sources);
+                    } else {
+                        given.extend(sources);
+                    }
                 }
                 self.service.note(&part, &outcome);
             }
         }
-        let of_whole = |(_, peer, _): &Source| are_fenced[peer] == Some(false);
-        self.complete.extend(given.iter().copied().filter(of_whole));
-        let lacking = partitions.iter().filter(|((table_epoch, number), others)| {
-            let has_given = |peer: &HostId| {
-                let source = (*table_epoch, *peer, *number);
-                given.contains(&source) || self.complete.contains(&source)
-            };
-            !others.are_enough(faults, has_given)
-        });
-        let lacking = lacking.count();
+        let mut lacking = 0_usize;
+        for ((table_epoch, number), others) in &partitions {
+            let source = |peer: &HostId| (*table_epoch, *peer, *number);
+            let is_proof = |peer: &HostId| self.complete.contains(&source(peer));
+            let live = others.whole.iter().chain(&others.fenced);
+            let proofs: Vec<_> = live.filter(|peer| is_proof(peer)).collect();
+            if !others.are_enough(faults, |peer| is_proof(peer) || given.contains(&source(peer))) {
+                lacking += 1;
+            } else if !others.suffice(faults, &proofs) {
+                let fenced = others.fenced.iter().filter_map(|peer| snapshot.member(*peer));
+                self.unproven.stores.extend(fenced.map(|member| member.store));
+                self.unproven.keyspaces.insert(others.keyspace.clone());
+            }
+        }
         if lacking > 0 && !std::mem::replace(&mut self.has_logged, true) {
             tracing::info!(
                 partitions = lacking,
@@ -296,30 +356,16 @@ impl<'a> Recovery<'a> {
     }
 }
 
-/// Logs an error if this node has the only replica of some rows, and returns whether it has.
-fn report_loss(snapshot: &Snapshot, me: StoreIdentity) -> bool {
-    let is_other = |host: &HostId| *host != me.host && !snapshot.value.is_given_up(*host);
+/// Returns the keyspaces in which `me` has the only replica of some rows.
+fn unreplicated_keyspaces(snapshot: &Snapshot, me: HostId) -> BTreeSet<String> {
+    let is_other = |host: &HostId| *host != me && !snapshot.value.is_given_up(*host);
     let unreplicated = snapshot.keyspaces.iter().filter(|(_, entry)| {
-        let mut lists = snapshot.ring.partitions().iter().map(|it| entry.placement.old(it));
+        let partitions = snapshot.ring.partitions().iter();
+        let mut lists = partitions.map(|partition| entry.placement.old(partition));
         !entry.tables.is_empty()
-            && lists.any(|it| it.contains(&me.host) && !it.iter().any(is_other))
+            && lists.any(|list| list.contains(&me) && !list.iter().any(is_other))
     });
-    let keyspaces: Vec<_> = unreplicated.map(|(name, _)| name).collect();
-    // A lone node also has the only copy of the schema.
-    if keyspaces.is_empty() && snapshot.value.members.len() > 1 {
-        return false;
-    }
-    let cause = match me.origin {
-        Origin::Generated { reason, .. } => Some(reason.to_string()),
-        Origin::Kept => None,
-    };
-    tracing::error!(
-        cause,
-        ?keyspaces,
-        "acknowledged writes may be lost, and no other replica has them: check the rows, or \
-         restore a backup"
-    );
-    true
+    unreplicated.map(|(name, _)| name.clone()).collect()
 }
 
 /// Returns the key ranges that `me` can hold only as a stand-in, each with its owners. Most of

@@ -444,9 +444,18 @@ async fn stores_that_are_all_fenced_recover_from_each_other() {
         node.write(number * 10..number * 10 + 20, 1).await;
     }
     for node in &nodes {
-        assert!(Recovery::new(&node.service).attempt().await);
+        let mut recovery = Recovery::new(&node.service);
+        assert!(recovery.attempt().await);
         assert_eq!(node.rows().len(), 40);
+        let keyspaces = Vec::from_iter(recovery.unproven.keyspaces);
+        assert_eq!(keyspaces, ["app"], "a peer that has recovered first is no proof");
     }
+    // A later loss of one store has nothing to do with that one.
+    nodes[0].commits.renew(StoreId(4_711)).await.unwrap();
+    register(&nodes, &nodes[0]);
+    let mut recovery = Recovery::new(&nodes[0].service);
+    assert!(recovery.attempt().await);
+    assert_eq!(recovery.unproven.keyspaces, BTreeSet::new());
 }
 
 #[tokio::test]
