@@ -7,6 +7,7 @@ mod disks;
 mod kills;
 mod load;
 mod power;
+mod read_errors;
 mod restored;
 mod slow_disk;
 mod stops;

@@ -20,6 +20,7 @@ mod checkpoint;
 mod dictionary;
 mod full_start;
 mod headers;
+mod info_log;
 mod ingest;
 mod leave_out;
 mod log_padding;
@@ -187,8 +188,7 @@ impl RocksEngine {
     pub(super) fn open_read_only(path: &Path, options: RocksOptions) -> Result<Self, EngineError> {
         headers::repair(path)?;
         let merges = Arc::<MergeCounters>::default();
-        let db = open::open_db(path, &options, &merges, ReplayMode::SalvageReadOnly)
-            .map_err(read_error)?;
+        let db = open::open_db(path, &options, &merges, ReplayMode::SalvageReadOnly)?;
         leave_out::reject_unlisted_sstables(&db, path)?;
         let watermark = Watermark::open(path, false)?;
         Ok(Self::new(db, path, options, merges, watermark, Recovery::Damaged))
@@ -244,13 +244,13 @@ impl RocksEngine {
     }
 
     /// If `error` is the first sign of damage, records it on disk and notifies subscribers. For a
-    /// read error, the next start decides whether it is damage.
+    /// read error, the next start decides whether it is damage, because that takes pauses.
     fn noted(&self, error: EngineError) -> EngineError {
         let is_corrupt = matches!(error, EngineError::Corrupt { .. });
         let reason = match &error {
             EngineError::Corrupt { reason } => reason,
             EngineError::Io { reason, .. }
-                if !self.is_damaged() && sectors::fails_again(&self.path, reason) =>
+                if !self.is_damaged() && sectors::fails_now(&self.path, reason) =>
             {
                 reason
             }

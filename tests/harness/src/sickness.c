@@ -23,6 +23,10 @@ static volatile struct {
     uint8_t reads_fail;
     // The next `failures` reads of the 4 KiB at `offset` of this file fail.
     int64_t inode, offset, failures;
+    // So many reads of these 4 KiB succeed before the failures begin.
+    int64_t successes;
+    // If not zero, reads through the page cache fail in an aligned range of this size.
+    int64_t folio_bytes;
 } *state;
 
 static int (*real_clock_gettime)(clockid_t, struct timespec *);
@@ -61,8 +65,13 @@ static int fails(int file, size_t count, off_t offset) {
     snprintf(link, sizeof link, "/proc/self/fd/%d", file);
     if (readlink(link, path, sizeof path - 1) < 0 || !strstr(path, "/data/")) return 0;
     if (offset < 0) offset = lseek(file, 0, SEEK_CUR);
-    int is_hit = offset < state->offset + 4096 && offset + (off_t)count > state->offset;
-    return state->reads_fail || (is_hit && __sync_fetch_and_sub(&state->failures, 1) > 0);
+    if (state->reads_fail) return 1;
+    int is_cached = !(fcntl(file, F_GETFL) & O_DIRECT);
+    off_t bytes = is_cached && state->folio_bytes ? state->folio_bytes : 4096;
+    off_t start = state->offset / bytes * bytes;
+    if (offset >= start + bytes || offset + (off_t)count <= start) return 0;
+    if (__sync_fetch_and_sub(&state->successes, 1) > 0) return 0;
+    return __sync_fetch_and_sub(&state->failures, 1) > 0;
 }
 
 ssize_t read(int file, void *to, size_t count) {
@@ -74,3 +83,9 @@ ssize_t pread(int file, void *to, size_t count, off_t at) {
 }
 
 ssize_t pread64(int file, void *to, size_t count, off64_t at) { return pread(file, to, count, at); }
+
+// RocksDB reads its WAL and its manifest with this function, which does not call `read` above.
+size_t(fread_unlocked)(void *to, size_t size, size_t count, FILE *stream) {
+    int is_failing = fails(fileno(stream), size * count, ftell(stream));
+    return is_failing ? (errno = EIO, 0) : fread(to, size, count, stream);
+}

@@ -25,6 +25,9 @@ pub const WARNINGS: &[&str] = &[
 /// The size of a disk that is not full. Only its files take memory.
 const DISK_BYTES: u64 = 8 << 30;
 
+/// The size of `state` in `sickness.c`.
+const STATE_BYTES: usize = 48;
+
 /// The number of failed reads of a sector that stays bad.
 pub const LASTING: u64 = 1 << 62;
 
@@ -64,8 +67,8 @@ impl SicknessControl {
             ensure!(compiler.status()?.success(), "cannot compile {}", source.display());
         }
         let path = home.with_extension("sickness");
-        fs::write(&path, [0; 32])?;
-        let state = File::options().write(true).open(&path)?;
+        fs::write(&path, [0; STATE_BYTES])?;
+        let state = File::options().read(true).write(true).open(&path)?;
         let command = [
             "env".to_owned(),
             format!("LD_PRELOAD={}", library.display()),
@@ -116,7 +119,7 @@ impl Sickness {
         match self {
             Self::FullDisk(_) => control.resize_disk(DISK_BYTES),
             Self::Pause => node.resume(),
-            _ => Ok(control.state.write_all_at(&[0; 32], 0)?),
+            _ => Ok(control.state.write_all_at(&[0; STATE_BYTES], 0)?),
         }
     }
 }
@@ -130,4 +133,21 @@ pub fn spoil_sector(node: &Node, path: &Path, percent: u64, failures: u64) -> Re
     let fields = [metadata.ino(), offset, failures].map(u64::to_le_bytes);
     node.sickness()?.state.write_all_at(fields.as_flattened(), 8)?;
     Ok(file)
+}
+
+/// Lets so many reads of the spoilt sector succeed before its failures begin.
+pub fn delay_failures(node: &Node, reads: u64) -> Result<()> {
+    Ok(node.sickness()?.state.write_all_at(&reads.to_le_bytes(), 32)?)
+}
+
+/// Makes the spoilt sector fail all reads of its MiB that use the page cache, as XFS does.
+pub fn use_large_folios(node: &Node) -> Result<()> {
+    Ok(node.sickness()?.state.write_all_at(&(1_u64 << 20).to_le_bytes(), 40)?)
+}
+
+/// Whether all failures of the spoilt sector have occurred.
+pub fn has_used_failures(node: &Node) -> Result<bool> {
+    let mut failures = [0; 8];
+    node.sickness()?.state.read_exact_at(&mut failures, 24)?;
+    Ok(i64::from_le_bytes(failures) <= 0)
 }

@@ -89,7 +89,7 @@ impl CheckpointReader {
     /// # Errors
     /// [`EngineError::Corrupt`] if it is incomplete.
     pub fn open(folder: &Path) -> Result<Self, EngineError> {
-        let db = uncached::open(folder, &options()).map_err(read_error)?;
+        let db = uncached::open(folder, &options())?;
         Ok(Self(Mutex::new(Opened { db, tables: None })))
     }
 

@@ -15,13 +15,12 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::io::{Read as _, Seek as _, SeekFrom};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
-use rocksdb::{
-    BottommostLevelCompaction, CompactOptions, DB, InfoLogger, IteratorMode, LogLevel, Options,
-};
+use rocksdb::{BottommostLevelCompaction, CompactOptions, DB, IteratorMode, Options};
 
-use super::open::{ReplayMode, log_line, open_db, set_db_options, set_merge};
+use super::info_log::IgnoredError;
+use super::open::{ReplayMode, open_db, set_db_options, set_merge};
 use super::{RocksEngine, RocksOptions, headers, is_of_system, read_error};
 use crate::store::engine::{EngineError, Family};
 use crate::store::index::entry;
@@ -59,17 +58,10 @@ impl RocksEngine {
         let mut how = Options::default();
         set_db_options(&mut how, &options);
         set_merge(&mut how, &Arc::default());
-        // The repair also drops a file if the disk fails meanwhile, and only its log says so.
-        let failure = Arc::new(OnceLock::new());
-        let logged = Arc::clone(&failure);
-        how.set_info_logger(InfoLogger::new_callback_logger(LogLevel::Warn, move |level, line| {
-            log_line(level, line);
-            if is_of_system(line) {
-                _ = logged.set(std::io::Error::other(line));
-            }
-        }));
+        // The repair removes only links to the WAL files.
+        let ignored = IgnoredError::watch(&mut how, false);
         DB::repair(&how, rows).map_err(read_error)?;
-        failure.get().map_or(Ok(()), |error| Err(failed(error, rows)))
+        ignored.check()
     }
 }
 
@@ -110,7 +102,7 @@ fn adopt_if_ingested(
         return Ok(());
     }
     clear(donor)?;
-    let db = open_db(donor, options, &Arc::default(), ReplayMode::Salvage).map_err(read_error)?;
+    let db = open_db(donor, options, &Arc::default(), ReplayMode::Salvage)?;
     let family = db.cf_handle(Family::Rows.name()).expect("it was opened with the database");
     let is_row = |(key, _): &(Box<[u8]>, _)| !entry::is_entry(key);
     let first_row = || db.iterator_cf(family, IteratorMode::Start).next().transpose();
@@ -155,7 +147,7 @@ pub(super) fn tail_contains(table: &Path, bytes: u64, text: &[u8]) -> Result<boo
 
 /// Creates one `SSTable` for each family.
 fn make_tables(donor: &Path, options: &RocksOptions) -> Result<Vec<PathBuf>, EngineError> {
-    let db = open_db(donor, options, &Arc::default(), ReplayMode::Strict).map_err(read_error)?;
+    let db = open_db(donor, options, &Arc::default(), ReplayMode::Strict)?;
     for family in Family::ALL {
         let family = db.cf_handle(family.name()).expect("it was opened with the database");
         db.delete_cf(family, NO_KEY).and_then(|()| db.flush_cf(family)).map_err(read_error)?;

@@ -9,10 +9,11 @@ use std::path::Path;
 use std::sync::Arc;
 
 use rocksdb::{
-    Cache, ColumnFamilyDescriptor, DB, DBCompressionType, DBRecoveryMode, ErrorKind, InfoLogger,
-    LogLevel, Options, WriteBufferManager,
+    Cache, ColumnFamilyDescriptor, DB, DBCompressionType, DBRecoveryMode, Options,
+    WriteBufferManager,
 };
 
+use super::info_log::IgnoredError;
 use super::{
     RocksOptions, dictionary, ingest, is_of_system, leave_out, partition_filter, read_error,
     table_format,
@@ -61,10 +62,10 @@ pub(super) fn open(
     mode: ReplayMode,
 ) -> Result<DB, EngineError> {
     match open_db(path, options, merges, mode) {
-        Err(error) if error.kind() == ErrorKind::Corruption && !is_of_system(error.as_ref()) => {
-            open_with_damaged_log(path, options, merges, watermark, &error)
+        Err(EngineError::Corrupt { reason }) => {
+            open_with_damaged_log(path, options, merges, watermark, &reason)
         }
-        opened => opened.map_err(read_error),
+        opened => opened,
     }
 }
 
@@ -79,13 +80,16 @@ fn open_with_damaged_log(
     options: &RocksOptions,
     merges: &Arc<MergeCounters>,
     watermark: &mut Watermark,
-    error: &rocksdb::Error,
+    error: &str,
 ) -> Result<DB, EngineError> {
-    let look = |reading| open_db(path, options, merges, reading).ok();
-    let end = look(ReplayMode::UpToDamage)
-        .filter(|db| ingest::has_lost_count(db, path) == Ok(false))
-        .map(|db| db.latest_sequence_number());
-    let all = look(ReplayMode::SalvageReadOnly);
+    let look = |reading| unless_of_content(open_db(path, options, merges, reading));
+    let end = match look(ReplayMode::UpToDamage)? {
+        Some(db) if unless_of_content(ingest::has_lost_count(&db, path))? == Some(false) => {
+            Some(db.latest_sequence_number())
+        }
+        _ => None,
+    };
+    let all = look(ReplayMode::SalvageReadOnly)?;
     let is_torn = end.is_some_and(|end| !watermark.is_above(end))
         && end == all.as_ref().map(DB::latest_sequence_number);
     if is_torn {
@@ -101,16 +105,25 @@ fn open_with_damaged_log(
         }
     }
     // This flushes the replayed records. It does not track WAL files, so it is not kept open.
-    drop(open_db(path, options, merges, ReplayMode::Salvage).map_err(read_error)?);
-    open_db(path, options, merges, ReplayMode::Strict).map_err(read_error)
+    drop(open_db(path, options, merges, ReplayMode::Salvage)?);
+    open_db(path, options, merges, ReplayMode::Strict)
 }
 
+/// Returns `None` for an error that damage has caused. An error of the disk proves no damage.
+fn unless_of_content<T>(result: Result<T, EngineError>) -> Result<Option<T>, EngineError> {
+    match result {
+        Err(error) if error.is_of_content() => Ok(None),
+        result => result.map(Some),
+    }
+}
+
+/// Opens the database once. It fails if RocksDB has [ignored a read error](super::info_log).
 pub(super) fn open_db(
     path: &Path,
     options: &RocksOptions,
     merges: &Arc<MergeCounters>,
     reading: ReplayMode,
-) -> Result<DB, rocksdb::Error> {
+) -> Result<DB, EngineError> {
     let cache = Cache::new_hyper_clock_cache(options.cache_bytes, 0);
     let memtables = WriteBufferManager::new_write_buffer_manager_with_cache(
         options.memtable_bytes,
@@ -126,6 +139,7 @@ pub(super) fn open_db(
     whole.set_write_buffer_manager(&memtables);
     set_log(&mut whole, options, reading);
     set_db_options(&mut whole, options);
+    let ignored = IgnoredError::watch(&mut whole, reading == ReplayMode::Salvage);
     // `visibility` and `pacing` restore what this gives up.
     whole.set_unordered_write(true);
     whole.set_use_direct_reads(reading == ReplayMode::DirectReadOnly);
@@ -143,7 +157,7 @@ pub(super) fn open_db(
         // A damaged dictionary must not keep the database from opening.
         ReplayMode::UpToDamage | ReplayMode::SalvageReadOnly | ReplayMode::Salvage => false,
     };
-    let families = families_to_open(path, is_read_only).into_iter().map(|name| {
+    let families = families_to_open(path, is_read_only)?.into_iter().map(|name| {
         let family = Family::ALL.into_iter().find(|family| family.name() == name);
         // A family of another release is left alone, so it gets the options of a small one.
         let mut own = family_options(family.unwrap_or(Family::Local), options, &cache, reading);
@@ -157,17 +171,23 @@ pub(super) fn open_db(
         }
         ColumnFamilyDescriptor::new(name, own)
     });
-    if is_read_only {
-        return DB::open_cf_descriptors_read_only(&whole, path, families, false);
-    }
-    DB::open_cf_descriptors(&whole, path, families)
+    let opened = if is_read_only {
+        DB::open_cf_descriptors_read_only(&whole, path, families, false)
+    } else {
+        DB::open_cf_descriptors(&whole, path, families)
+    };
+    ignored.check()?;
+    opened.map_err(read_error)
 }
 
 /// The column families that the database has, plus those that it must have. Opening for writing
 /// creates all of this release's families; opening read-only cannot create any.
-fn families_to_open(path: &Path, is_read_only: bool) -> Vec<String> {
-    // If the manifest is missing or damaged, opening creates it or reports the damage.
-    let stored = DB::list_cf(&Options::default(), path).unwrap_or_default();
+fn families_to_open(path: &Path, is_read_only: bool) -> Result<Vec<String>, EngineError> {
+    let stored = match DB::list_cf(&Options::default(), path) {
+        Err(error) if is_of_system(error.as_ref()) => return Err(read_error(error)),
+        // If the manifest is missing or damaged, opening creates it or reports the damage.
+        listed => listed.unwrap_or_default(),
+    };
     let needed = Family::ALL.into_iter().filter(|family| !is_read_only || family.is_required());
     let mut names: Vec<String> = needed.map(|family| family.name().to_owned()).collect();
     for name in stored {
@@ -175,7 +195,7 @@ fn families_to_open(path: &Path, is_read_only: bool) -> Vec<String> {
             names.push(name);
         }
     }
-    names
+    Ok(names)
 }
 
 fn set_log(whole: &mut Options, options: &RocksOptions, reading: ReplayMode) {
@@ -209,25 +229,6 @@ pub(super) fn set_db_options(whole: &mut Options, options: &RocksOptions) {
     whole.set_max_manifest_file_size(MANIFEST_BYTES);
     whole.set_stats_dump_period_sec(0);
     whole.set_stats_persist_period_sec(0);
-    whole.set_info_logger(InfoLogger::new_callback_logger(LogLevel::Warn, log_line));
-}
-
-/// RocksDB's warnings are about its internal pacing, so they are logged as info. Its errors need
-/// the operator's attention.
-pub(super) fn log_line(level: LogLevel, line: &str) {
-    match level {
-        // A stop cancels flushes and compactions, such as the flush for a backup.
-        LogLevel::Error if line.contains("Shutdown in progress") => {
-            tracing::info!(target: "rocksdb", "{line}");
-        }
-        LogLevel::Error | LogLevel::Fatal => tracing::error!(target: "rocksdb", "{line}"),
-        // RocksDB writes this line for every ingested file.
-        LogLevel::Warn if line.contains("Tail prefetch size") => {}
-        // The reader gets this error too, and it may be a mere cache miss.
-        LogLevel::Warn if line.contains("from compression dictionary block") => {}
-        LogLevel::Warn => tracing::info!(target: "rocksdb", "{line}"),
-        LogLevel::Debug | LogLevel::Info | LogLevel::Header => {}
-    }
 }
 
 fn family_options(

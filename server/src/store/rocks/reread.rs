@@ -6,7 +6,7 @@
 //! scrub reopens the instance and resumes from its last position. It does the same after a read
 //! error that does not last.
 
-use rocksdb::{DB, ErrorKind, ReadOptions};
+use rocksdb::{DB, ReadOptions};
 
 use super::{RocksEngine, RocksOptions, headers, is_of_system, read_error, uncached};
 use crate::store::engine::{EngineError, Family};
@@ -38,8 +38,10 @@ impl RocksEngine {
             let failure = match self.open_beside() {
                 Ok(db) => match read_on(&db, &mut place, rest) {
                     Ok(()) => return Ok(()),
-                    Err(error) if is_missing_sstable(&error) || is_of_system(error.as_ref()) => {
-                        error
+                    Err(error)
+                        if is_missing_sstable(error.as_ref()) || is_of_system(error.as_ref()) =>
+                    {
+                        read_error(error)
                     }
                     Err(error) => return Err(self.noted(read_error(error))),
                 },
@@ -47,9 +49,11 @@ impl RocksEngine {
             };
             tries = if place == before { tries + 1 } else { 0 };
             if tries == TRIES_MAX && is_of_damaged_table(&failure) {
-                return Err(self.noted(read_error(failure)));
+                return Err(self.noted(failure));
             }
-            let reason = failure.into_string();
+            let (EngineError::Corrupt { reason } | EngineError::Io { reason, .. }) = failure else {
+                return Err(failure);
+            };
             let error = self.noted(EngineError::Io { kind: std::io::ErrorKind::Other, reason });
             if tries == TRIES_MAX || self.is_damaged() {
                 return Err(error);
@@ -57,7 +61,7 @@ impl RocksEngine {
         }
     }
 
-    fn open_beside(&self) -> Result<DB, rocksdb::Error> {
+    fn open_beside(&self) -> Result<DB, EngineError> {
         let options =
             RocksOptions { cache_bytes: 8 << 20, open_files_max: 64, ..self.options.clone() };
         self.keeping_files(|| uncached::open(&self.path, &options))
@@ -67,25 +71,24 @@ impl RocksEngine {
     /// would log an error for each one that a compaction has deleted in between.
     fn keeping_files(
         &self,
-        open: impl FnOnce() -> Result<DB, rocksdb::Error>,
-    ) -> Result<DB, rocksdb::Error> {
-        self.db.disable_file_deletions()?;
+        open: impl FnOnce() -> Result<DB, EngineError>,
+    ) -> Result<DB, EngineError> {
+        self.db.disable_file_deletions().map_err(read_error)?;
         let opened = open();
-        self.db.enable_file_deletions().and(opened)
+        self.db.enable_file_deletions().map_err(read_error).and(opened)
     }
 }
 
-fn is_missing_sstable(error: &rocksdb::Error) -> bool {
-    error.as_ref().contains("No such file")
+fn is_missing_sstable(message: &str) -> bool {
+    message.contains("No such file")
 }
 
 /// Whether the database failed to open because of the footer or the index of an `SSTable`. Any
 /// other corruption at that point may be an artifact of reading files that the node is still
 /// writing.
-fn is_of_damaged_table(error: &rocksdb::Error) -> bool {
-    error.kind() == ErrorKind::Corruption
-        && error.as_ref().contains(".sst")
-        && !is_missing_sstable(error)
+fn is_of_damaged_table(error: &EngineError) -> bool {
+    let EngineError::Corrupt { reason } = error else { return false };
+    reason.contains(".sst") && !is_missing_sstable(reason)
 }
 
 /// Reads from `place` to the end, and updates `place` along the way.
@@ -162,7 +165,7 @@ mod tests {
     }
 
     /// Opens a second instance that has read the manifest just before a compaction.
-    fn open_across_compaction(engine: &RocksEngine) -> Result<DB, rocksdb::Error> {
+    fn open_across_compaction(engine: &RocksEngine) -> Result<DB, EngineError> {
         let view = tempfile::tempdir().unwrap();
         for file in list(&engine.path).unwrap() {
             let seen = view.path().join(file.file_name().unwrap());

@@ -1,14 +1,15 @@
 //! Turns bad sectors into wrong bytes, which the recovery and the salvage know how to handle.
 //!
-//! A running node only repeats a failed read. If that fails too, it records the error and restarts.
-//! The start then replaces the file by a copy in which the unreadable blocks are `0xFF`. A failed
-//! read can take seconds, and the salvage would read a bad sector hundreds of times.
+//! A running node only repeats a failed read, without a pause because a request may be waiting. If
+//! that fails too, it records the error and restarts. The start then replaces the file by a copy in
+//! which the unreadable blocks are `0xFF`. A failed read can take seconds, and the salvage would
+//! read a bad sector hundreds of times.
 //!
 //! Invariant: a block is given up only if its read fails before and after a pause, and if the disk
 //! syncs a new file in between. Otherwise the disk may be unreachable, and no file changes.
 
 use std::fs::{self, File};
-use std::io::{self, BufWriter, Write};
+use std::io::{self, BufWriter, Read as _, Seek as _, SeekFrom, Write};
 use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
@@ -31,11 +32,12 @@ const NOTE: &str = "READ_ERROR";
 /// The directory that keeps the originals of replaced files.
 const ORIGINALS: &str = "unreadable";
 
-/// How long a read must fail before the node restarts, and how long before a block is given up.
-const RESTART_PAUSE: Duration = Duration::from_secs(1);
+/// How long a read must fail before a start searches for bad sectors, and how much longer before a
+/// block is given up.
+const SEARCH_PAUSE: Duration = Duration::from_secs(2);
 const DAMAGE_PAUSE: Duration = Duration::from_secs(5);
 
-const BLOCK_BYTES: u64 = 4 << 10;
+const BLOCK_BYTES: u64 = os_cache::BLOCK_BYTES as u64;
 
 /// The size of a read, unless it fails.
 const CHUNK_BYTES: u64 = 1 << 20;
@@ -57,15 +59,27 @@ pub(super) fn failed_read(rows: &Path, message: &str) -> Option<(PathBuf, Range<
     ERRORS.iter().any(is_named).then_some((file, bytes))
 }
 
+/// Repeats the failed read of an error message. It uses the page cache, as RocksDB does, where a
+/// bad sector also fails the reads of its neighbors.
+pub(super) fn fails_now(rows: &Path, message: &str) -> bool {
+    let Some((path, bytes)) = failed_read(rows, message) else { return false };
+    // The scrub finds bad sectors beneath cached pages.
+    os_cache::evict(&path);
+    let read = || {
+        let mut file = File::open(&path)?;
+        file.seek(SeekFrom::Start(bytes.start))?;
+        io::copy(&mut file.take(bytes.end - bytes.start), &mut io::sink())
+    };
+    read().is_err_and(|error| is_of_sector(&error))
+}
+
 /// Repeats the failed read of an error message, at once and after a pause.
 pub(in crate::store) fn fails_again(rows: &Path, message: &str) -> bool {
-    let Some((file, bytes)) = failed_read(rows, message) else { return false };
-    [Duration::ZERO, RESTART_PAUSE].into_iter().all(|pause| {
-        sleep(pause);
-        // The scrub finds bad sectors beneath cached pages.
-        os_cache::evict(&file);
-        copy_blocks(&file, bytes.clone(), &mut io::sink()).is_ok_and(|gaps| !gaps.is_empty())
-    })
+    if !fails_now(rows, message) {
+        return false;
+    }
+    sleep(SEARCH_PAUSE);
+    fails_now(rows, message)
 }
 
 /// Makes the next start repeat the failed read of an error message.
@@ -113,7 +127,7 @@ fn find_gaps(files: &[PathBuf]) -> Result<Vec<(&Path, Gaps)>, EngineError> {
     let mut lost_files = 0;
     for file in files {
         // Any other error is not damage. It is reported if the store needs that file.
-        let gaps = copy_blocks(file, 0..u64::MAX, &mut io::sink()).unwrap_or_default();
+        let gaps = copy_blocks(file, &mut io::sink()).unwrap_or_default();
         if gaps.is_empty() {
             continue;
         }
@@ -133,7 +147,7 @@ fn replace_file(rows: &Path, file: &Path, known: &Gaps, copy: &Path) -> Result<(
     let failed = |error| EngineError::io(&error, &format!("copy {}", file.display()));
     let target = File::create(copy).map_err(failed)?;
     target.sync_all().map_err(failed)?;
-    let gaps = copy_blocks(file, 0..u64::MAX, &mut BufWriter::new(&target)).map_err(failed)?;
+    let gaps = copy_blocks(file, &mut BufWriter::new(&target)).map_err(failed)?;
     if gaps.is_empty() {
         return fs::remove_file(copy).map_err(failed);
     }
@@ -164,33 +178,44 @@ fn replace_file(rows: &Path, file: &Path, known: &Gaps, copy: &Path) -> Result<(
     sync_directory(file.parent().unwrap_or(rows))
 }
 
-/// Copies a part of a file, with `0xFF` for its gaps. Zeros would pass for the WAL's padding.
-fn copy_blocks(path: &Path, bytes: Range<u64>, target: &mut impl Write) -> io::Result<Gaps> {
+fn is_of_sector(error: &io::Error) -> bool {
+    Errno::from_io_error(error).is_some_and(|errno| ERRORS.contains(&errno))
+}
+
+/// Copies a file, with `0xFF` for its gaps. Zeros would pass for the WAL's padding.
+fn copy_blocks(path: &Path, target: &mut impl Write) -> io::Result<Gaps> {
     let file = File::open(path)?;
-    let end = bytes.end.min(file.metadata()?.len());
-    let read = |offset: u64, len: u64| {
-        let mut part = vec![0; usize::try_from(len.min(end - offset)).expect("it is small")];
+    let end = file.metadata()?.len();
+    let clamp =
+        |offset: u64, len: u64| usize::try_from(len.min(end - offset)).expect("it is small");
+    let read_cached = |offset: u64, len: u64| {
+        let mut part = vec![0; clamp(offset, len)];
         match file.read_exact_at(&mut part, offset) {
-            Err(error) if Errno::from_io_error(&error).is_some_and(|it| ERRORS.contains(&it)) => {
-                Ok(None)
-            }
+            Err(error) if is_of_sector(&error) => Ok(None),
             outcome => outcome.map(|()| Some(part)),
         }
     };
+    // Linux fails a whole folio of the page cache, which can have megabytes. The cache is the
+    // fallback, because it may still hold a bad block, and not every file system has direct reads.
+    let read_block = |offset: u64| match os_cache::read_direct(path, offset) {
+        Ok(block) if block.len() == clamp(offset, BLOCK_BYTES) => Ok(Some(block)),
+        _ => read_cached(offset, BLOCK_BYTES),
+    };
     let mut gaps = Gaps::new();
-    let mut offset = bytes.start - bytes.start % BLOCK_BYTES;
+    let mut offset = 0;
     let mut blockwise_until = 0;
     while offset < end {
-        let is_chunk = offset >= blockwise_until && end - offset >= CHUNK_BYTES;
-        match read(offset, if is_chunk { CHUNK_BYTES } else { BLOCK_BYTES })? {
+        let is_chunk = offset >= blockwise_until;
+        let part = if is_chunk { read_cached(offset, CHUNK_BYTES) } else { read_block(offset) };
+        match part? {
             Some(part) => {
                 target.write_all(&part)?;
                 offset += part.len() as u64;
             }
             None if is_chunk => blockwise_until = offset + CHUNK_BYTES,
             None => {
-                let gap_end = end_of_gap(offset..end, |at| Ok(read(at, BLOCK_BYTES)?.is_some()))?;
-                io::copy(&mut io::Read::take(io::repeat(u8::MAX), gap_end - offset), target)?;
+                let gap_end = end_of_gap(offset..end, |at| Ok(read_block(at)?.is_some()))?;
+                io::copy(&mut io::repeat(u8::MAX).take(gap_end - offset), target)?;
                 gaps.push(offset..gap_end);
                 offset = gap_end;
             }

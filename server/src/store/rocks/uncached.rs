@@ -8,15 +8,16 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use rocksdb::{DB, ErrorKind};
+use rocksdb::DB;
 
 use super::RocksOptions;
 use super::leave_out::{is_manifest, is_table, list};
 use super::open::{ReplayMode, open_db};
+use crate::store::engine::EngineError;
 use crate::store::os_cache;
 
 /// Opens the database in `path` read-only, with a block cache of its own.
-pub(super) fn open(path: &Path, options: &RocksOptions) -> Result<DB, rocksdb::Error> {
+pub(super) fn open(path: &Path, options: &RocksOptions) -> Result<DB, EngineError> {
     evict(path, |file| is_manifest(file) || file.ends_with("CURRENT"));
     match open_db(path, options, &Arc::default(), ReplayMode::DirectReadOnly) {
         Err(error) if refuses_direct_reads(&error) => {
@@ -31,14 +32,14 @@ pub(super) fn open(path: &Path, options: &RocksOptions) -> Result<DB, rocksdb::E
 }
 
 /// Drops the `SSTables` from the page cache and opens the database with ordinary reads.
-fn open_evicted(path: &Path, options: &RocksOptions) -> Result<DB, rocksdb::Error> {
+fn open_evicted(path: &Path, options: &RocksOptions) -> Result<DB, EngineError> {
     evict(path, is_table);
     open_db(path, options, &Arc::default(), ReplayMode::SalvageReadOnly)
 }
 
 /// A file system refuses `O_DIRECT` with `EINVAL`, either when a file is opened or when it is read.
-fn refuses_direct_reads(error: &rocksdb::Error) -> bool {
-    error.kind() == ErrorKind::InvalidArgument || error.as_ref().contains("Invalid argument")
+fn refuses_direct_reads(error: &EngineError) -> bool {
+    error.to_string().contains("Invalid argument")
 }
 
 fn evict(directory: &Path, is_wanted: impl Fn(&Path) -> bool) {

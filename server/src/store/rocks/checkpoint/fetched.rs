@@ -36,7 +36,7 @@ pub(super) struct FetchedTables {
 
 /// Opens a checkpoint, whichever of its `SSTables` are present.
 pub(super) fn open_incomplete(folder: &Path) -> Result<DB, EngineError> {
-    open_db(folder, &options(), &Arc::default(), ReplayMode::IncompleteReadOnly).map_err(read_error)
+    open_db(folder, &options(), &Arc::default(), ReplayMode::IncompleteReadOnly)
 }
 
 /// Returns the `SSTables` of a database by file name.
