@@ -83,6 +83,8 @@ fn a_witness_that_returns_late_makes_a_serving_node_recover() -> Result<()> {
 #[test]
 fn a_copy_from_before_a_purge_is_refused_until_the_operator_decides() -> Result<()> {
     let builder = builder("rollback-purged").seeds(1).with_test_clock();
+    // Two of the three replicas lose data.
+    let builder = builder.listed(&[log::LOST_WRITES]);
     let mut cluster = builder.set(&format!("gc.age={GC_AGE:?}")).start_app(&[TABLE])?;
     let mut client = cluster.node(0).client()?;
     for key in [1, 2] {
