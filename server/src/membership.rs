@@ -284,6 +284,7 @@ impl Membership {
                 return Ok(self.form(&found, all_answered_at).await);
             }
         }
+        self.end_wait_for_metadata();
         let current = || self.cluster.snapshot().expect("installed metadata is never removed");
         let own = current();
         self.check_reform(&own).await?;

@@ -8,29 +8,25 @@
 use std::sync::Arc;
 
 use super::{LOOK_PAUSE, Membership};
-use crate::cluster::{Cluster, SEEDS_PAGE};
+use crate::cluster::{Cluster, Phase, SEEDS_PAGE};
 use crate::faults::plant;
 use crate::store::peer_mark::PeerMark;
+
+/// The beginning of the obstacle of a seed that waits for its peers.
+const LOST: &str = "this node has lost the cluster metadata";
 
 /// Keeps the mark set exactly while the metadata lists another member. Runs until it is dropped.
 pub async fn keep_peer_mark(cluster: Arc<Cluster>, mark: Arc<PeerMark>) {
     let mut epochs = cluster.watch_epoch();
-    let mut stored = None;
     loop {
         epochs.mark_unchanged();
-        let has_peers = cluster.snapshot().map(|snapshot| {
-            snapshot.value.members.iter().any(|member| member.host != cluster.me())
-        });
-        if let Some(has_peers) = has_peers
-            && stored != Some(has_peers)
-        {
+        if let Some(snapshot) = cluster.snapshot() {
+            let has_peers = snapshot.value.members.iter().any(|member| member.host != cluster.me());
             if let Err(error) = mark.set(has_peers) {
                 tracing::info!(%error, "could not update {}, will retry", mark.path().display());
-                stored = None;
                 tokio::time::sleep(LOOK_PAUSE).await;
                 continue;
             }
-            stored = Some(has_peers);
         }
         // The sender lives as long as `cluster`.
         _ = epochs.changed().await;
@@ -43,11 +39,18 @@ impl Membership {
         plant!(self.witness.faults, FormAgain, return None);
         self.peer_mark.is_set().then(|| {
             format!(
-                "this node has lost the cluster metadata, and waits for another member to connect: \
-                 start one. If they are all gone for good, delete the file {} and restore a backup \
-                 into the new cluster that this node then forms (see {SEEDS_PAGE})",
+                "{LOST}, and waits for another member to connect: start one. If they are all gone \
+                 for good, delete the file {} and restore a backup into the new cluster that this \
+                 node then forms (see {SEEDS_PAGE})",
                 self.peer_mark.path().display()
             )
         })
+    }
+
+    /// Withdraws that advice once the metadata has arrived. The next phase can take many seconds.
+    pub(super) fn end_wait_for_metadata(&self) {
+        if self.phase.load().obstacle().is_some_and(|obstacle| obstacle.starts_with(LOST)) {
+            self.enter(Phase::Registering { obstacle: None });
+        }
     }
 }

@@ -105,7 +105,7 @@ fn a_cluster_of_one_whose_store_is_damaged_serves_again_by_itself() -> Result<()
     let before = status(cluster.addresses()[0])?;
     cluster.node(0).stop()?;
     let rows = cluster.node(0).data_dir().join("rows");
-    std::fs::write(rows.join("CURRENT"), "MANIFEST-999999\n")?;
+    fs::write(rows.join("CURRENT"), "MANIFEST-999999\n")?;
     cluster.bring_up(0)?;
     assert_served(&mut cluster)?;
     cluster.define(&["CREATE TABLE app.u (k int PRIMARY KEY)"])?;
@@ -159,6 +159,8 @@ fn the_only_seed_takes_its_lost_metadata_from_a_peer() -> Result<()> {
     cluster.define(&["CREATE TABLE app.u (k int PRIMARY KEY)"])?;
     assert_eq!(status(cluster.addresses()[0])?.cluster, before.cluster);
     cluster.expect_rows("SELECT v FROM app.t", ["kept"])?;
+    cluster.node(0).wait_logged("registering with the cluster")?;
+    cluster.allow_logged(&["seed reform"])?;
     cluster.finish()
 }
 
