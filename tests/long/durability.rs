@@ -6,6 +6,7 @@ mod corruption;
 mod disks;
 mod kills;
 mod load;
+mod lone_damage;
 mod power;
 mod read_errors;
 mod restored;
