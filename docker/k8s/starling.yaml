@@ -1,11 +1,11 @@
 # Three nodes on Kubernetes, each with a persistent volume:
 #
-#   docker/k8s/apply --secure                                  installs them with TLS and login
-#   docker/k8s/apply                                           updates them, or installs them open
+#   docker/k8s/apply                                           installs them secured; updates them
+#   docker/k8s/apply --open                                    installs them without TLS and login
 #   kubectl scale statefulset starling-extra --replicas 2      five nodes; --replicas 0: three again
 #
-# `kubectl apply -f` installs this file too. Do not use it after `kubectl scale`: it returns to the
-# numbers of replicas below, and so stops members.
+# `kubectl apply -f` installs this file too, as an open cluster. Do not use it after `kubectl
+# scale`: it returns to the numbers of replicas below, and so stops members.
 #
 # The Kubernetes cluster must be able to pull the image: see docs/how-to/containers.md. By itself,
 # this file makes an open cluster: --insecure declares that any client that can reach the pods is

@@ -25,6 +25,7 @@ mod growth;
 mod guarantees;
 mod import;
 mod install;
+mod kubernetes;
 mod langchain;
 mod life;
 mod line_editing;

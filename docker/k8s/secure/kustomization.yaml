@@ -1,5 +1,5 @@
-# Secures the nodes of starling.yaml with TLS and login. `docker/k8s/apply --secure` applies this
-# overlay, and creates the Secret that it mounts. To print the manifests:
+# Secures the nodes of starling.yaml with TLS and login. `docker/k8s/apply` applies this overlay
+# by default, and creates the Secret that it mounts. To print the manifests:
 #
 #   kubectl kustomize --load-restrictor LoadRestrictionsNone docker/k8s/secure
 apiVersion: kustomize.config.k8s.io/v1beta1
