@@ -42,7 +42,7 @@ pub use index::{
     CANDIDATE_BYTES_MAX, Candidates, IndexError, IndexState, LocalSearch, ReplicaIndexes,
     SearchQuery, Sweep,
 };
-pub(crate) use occupied::{occupied_partitions, occupied_tables};
+pub(crate) use occupied::occupied_partitions;
 pub use read::disk_pool::DiskPool;
 pub use read::fetch::FetchFailure;
 pub use read::page::{EncodedPage, ReplicaPage};

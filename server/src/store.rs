@@ -40,6 +40,7 @@ pub mod journal;
 pub mod loss;
 pub mod marks;
 mod merge;
+pub(crate) mod occupied;
 pub mod os_cache;
 pub mod peer_mark;
 pub mod records;

@@ -23,9 +23,10 @@ use super::witness::Witness;
 use crate::cluster::Phase;
 use crate::faults::plant;
 use crate::peer::{Call, CallFailure, PeerAnswer, PeerRequest, Peers, Refusal};
-use crate::replica::{occupied_partitions, occupied_tables};
+use crate::replica::occupied_partitions;
 use crate::store::commit::Removal;
 use crate::store::engine::Family;
+use crate::store::occupied::occupied_tables;
 use crate::store::records::old_copy::{DropProgress, EndRefusal, LostTime, OldCopy};
 
 /// The health of the other members. One that is missing is unknown.

@@ -23,8 +23,8 @@ use serde::{Deserialize, Serialize};
 use super::LoadError;
 use super::adoption::may_lack_changes;
 use crate::peer::{decode, encode};
-use crate::replica::occupied_tables;
 use crate::store::engine::{Batch, Durability, Engine, EngineError, Family};
+use crate::store::occupied::occupied_tables;
 
 const KEPT: &[u8] = b"kept/1";
 const SUPERSEDED: &[u8] = b"superseded/";

@@ -1,29 +1,11 @@
-//! Finds the tables and the ring partitions that have keys, so that background work skips the others.
+//! Finds the ring partitions that have keys, so that background work skips the others.
 
-use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
 use ring::{PartitionId, Partitions, Token};
-use schema::{KeyRange, Order, RowKey, TableEpoch};
+use schema::{Order, RowKey, TableEpoch};
 
-use crate::store::engine::{Engine, EngineError, Family};
-
-/// Returns the table epochs that have rows. Cost: one seek for each.
-pub(crate) fn occupied_tables(engine: &dyn Engine) -> Result<BTreeSet<TableEpoch>, EngineError> {
-    let (mut found, mut rest) = (BTreeSet::new(), Some(KeyRange::all()));
-    while let Some(range) = rest {
-        let Some((key, _)) = engine.rows(Family::Rows, &range, Order::Forward, 1)?.pop() else {
-            break;
-        };
-        let table_epoch = TableEpoch::of_key(&key);
-        found.extend(table_epoch);
-        rest = match table_epoch {
-            Some(table_epoch) => table_epoch.range().end().cloned().map(KeyRange::from),
-            None => Some(range.after(&key)),
-        };
-    }
-    Ok(found)
-}
+use crate::store::engine::{Engine, Family};
 
 /// Returns those of the ascending ring partitions `wanted` in which `family` has a key of the table
 /// epoch. If keys cannot be read, all remaining ring partitions are included, so that the caller's

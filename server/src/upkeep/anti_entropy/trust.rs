@@ -23,8 +23,8 @@ use super::shared_ranges::shares;
 use super::spans::{parts_where, spans_of};
 use super::stored_trust::{LIMIT_BYTES_MIN, Saved};
 use super::{AntiEntropy, AntiEntropyOptions};
-use crate::replica::occupied_tables;
 use crate::store::journal::JournalRecords;
+use crate::store::occupied::occupied_tables;
 
 /// A hash is recognized for at least this time, and for four intervals. A round that catches up
 /// after an outage takes minutes, and must then recognize the writes that have arrived meanwhile.

@@ -14,8 +14,9 @@ use arc_swap::ArcSwap;
 use schema::{EpochState, Order, Snapshot, TableEpoch, TableId};
 
 use crate::cluster::{Cluster, Phase};
-use crate::replica::{Garbage, occupied_tables};
+use crate::replica::Garbage;
 use crate::store::engine::{Engine, EngineError, Family};
+use crate::store::occupied::occupied_tables;
 use crate::store::records::old_copy::is_in_doubt;
 
 /// The interval between rounds while the metadata does not change.
