@@ -321,7 +321,7 @@ fn a_whole_cluster_starts_from_copies_of_different_times() -> Result<()> {
         assert_eq!(keys(node, Consistency::One)?, ["0", "1", "2"]);
     }
     // The operator has declared this loss, so the status does not report it.
-    cluster.command(0, &["status"])?;
+    settle("the status to succeed", || cluster.command(0, &["status"]))?;
     cluster.define(&["CREATE TABLE app.later (k int PRIMARY KEY)"])?;
     cluster.finish()
 }
