@@ -76,11 +76,7 @@ impl ClusterMetadata {
     /// they have its writes at `LOCAL_QUORUM`. Replicas that were given up do not count.
     pub fn blocking_losses(&self, placement: &Placement, partition: PartitionId) -> Vec<HostId> {
         let Some(old) = placement.counted(partition).next() else { return Vec::new() };
-        self.blocking_losses_in(old, partition)
-    }
-
-    fn blocking_losses_in(&self, lists: &ReplicaLists, partition: PartitionId) -> Vec<HostId> {
-        let counted = lists.located(partition).filter(|(host, _)| !self.is_given_up(*host));
+        let counted = old.located(partition).filter(|(host, _)| !self.is_given_up(*host));
         let blocks = |(host, datacenter): &(HostId, &str)| {
             let near = || counted.clone().filter(|(_, it)| it == datacenter);
             let lost = near().filter(|(other, _)| self.is_lost(*other));
@@ -171,8 +167,9 @@ pub(super) fn replicate(
     is_bounded(next)
 }
 
-/// Places a new keyspace without the lost members, if their loss would otherwise block a move. They
-/// then never acknowledge a write of that keyspace, even if they return, so no move needs them.
+/// Places a new keyspace without the lost members, if they would be most of some replica set in a
+/// data center. They then never acknowledge a write of that keyspace, even if they return, so no
+/// move needs them. This includes members that were given up, because no move reads them.
 pub(super) fn place_without_lost(next: &mut ClusterMetadata, keyspace: &str) {
     let lost: Vec<HostId> =
         next.leaving.keys().copied().filter(|host| next.is_lost(*host)).collect();
@@ -181,16 +178,24 @@ pub(super) fn place_without_lost(next: &mut ClusterMetadata, keyspace: &str) {
     }
     let placing = next.placing();
     let placement = &placing.placements[keyspace];
-    let is_blocked = |partition: PartitionId| {
-        let mut counted = placement.counted(partition);
-        counted.any(|lists| !next.blocking_losses_in(lists, partition).is_empty())
+    let depends_on_lost = |partition: PartitionId| {
+        placement.counted(partition).any(|lists| is_mostly_lost(lists, partition, &lost))
     };
-    if placing.rings[0].partitions().iter().any(is_blocked) {
+    if placing.rings[0].partitions().iter().any(depends_on_lost) {
         let goal = usize::from(next.goal());
         for layout in &mut next.layouts[..goal] {
             layout.skipped.insert(keyspace.to_owned(), lost.clone());
         }
     }
+}
+
+/// Returns whether more than half of a ring partition's replicas in some data center are `lost`.
+fn is_mostly_lost(lists: &ReplicaLists, partition: PartitionId, lost: &[HostId]) -> bool {
+    lists.located(partition).any(|(_, datacenter)| {
+        let near = lists.located(partition).filter(|(_, name)| *name == datacenter);
+        let near: Vec<HostId> = near.map(|(host, _)| host).collect();
+        2 * near.iter().filter(|host| lost.contains(host)).count() > near.len()
+    })
 }
 
 fn is_bounded(next: &ClusterMetadata) -> Result<(), ChangeError> {

@@ -378,8 +378,9 @@ impl Proposals {
             && !current.skips_owners()
             && !self.cluster.all_support(next, Feature::Release018)
         {
-            let why = "a keyspace with so few replicas would block the removal of a node: create \
-                       it after the removal, or when all nodes are up and run 0.1.8 or later";
+            let why = "a keyspace with so few replicas would depend on a node that is being \
+                       removed: create it after the removal, or when all nodes are up and run \
+                       0.1.8 or later";
             return Err(ChangeError::Unsupported { why: why.to_owned() });
         }
         // The first byte is the format.

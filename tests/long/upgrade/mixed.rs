@@ -67,7 +67,7 @@ fn a_removal_that_the_previous_release_has_blocked_ends_as_advised() -> Result<(
 
     restart_with(&mut cluster, 0, &place::binary()?)?;
     let refusal = cluster.node(0).client()?.refusal(&simple_keyspace("second", 1))?;
-    ensure!(refusal.message.contains("would block the removal"), "{refusal:?}");
+    ensure!(refusal.message.contains("create it after the removal"), "{refusal:?}");
     let advice = cluster.advice(0, "remove")?;
     ensure!(advice.to_string().contains("--accept-loss"), "{advice}");
     advice.follow()?;

@@ -31,8 +31,10 @@ fn a_new_keyspace_has_its_only_replica_on_no_lost_member() {
         after(cluster_in_one_rack(5), &[MetadataChange::Join(member(6)), stand(5, LOST)]);
     let altered =
         after(removing(), &[alter_replication(Strategy::Simple { replication_factor: 1 })]);
+    let given_up =
+        after(cluster_in_one_rack(5), &[stand(5, Some(Leaving::Lost { accepts_loss: true }))]);
     let local = Strategy::NetworkTopology([(member(1).datacenter, 1)].into());
-    for before in [removing(), left_early, replaced, altered] {
+    for before in [removing(), left_early, replaced, altered, given_up] {
         for strategy in [Strategy::Simple { replication_factor: 1 }, local.clone()] {
             let keyspace = keyspace("new", strategy);
             let create = MetadataChange::CreateKeyspace { keyspace, if_not_exists: false };
