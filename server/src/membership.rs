@@ -40,6 +40,7 @@ use schema::access::Stage;
 use schema::{InitialMetadata, Member, MetadataChange, PeerMetadata, Secret, Secrets};
 use tokio::time::Instant;
 
+pub(crate) use self::lost_metadata::has_just_formed;
 pub use self::lost_metadata::keep_peer_mark;
 pub use self::remarks::MembershipWarnings;
 use self::replacement::Predecessor;
@@ -583,6 +584,11 @@ impl Membership {
     fn was_member(&self) -> Option<String> {
         let snapshot = self.cluster.snapshot()?;
         let is_member = snapshot.member(self.cluster.me()).is_some();
+        // A first value lists only its proposer. This store has joined an earlier cluster.
+        let store = self.commits.store_identity().store;
+        if !self.fence.is_exchanged() && has_just_formed(&snapshot, store) {
+            return None;
+        }
         let was_member = !is_member && has_joined(self.engine.as_ref()).unwrap_or(true);
         was_member.then(|| {
             "this directory belongs to a node that has left the cluster: start with an empty one, \

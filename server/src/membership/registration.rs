@@ -83,6 +83,9 @@ impl Membership {
 
     /// Restores the vote of a cluster's only member.
     async fn reform_alone(&self, snapshot: &Snapshot) -> Phase {
+        if let Some(obstacle) = self.lost_metadata() {
+            return Phase::Registering { obstacle: Some(obstacle) };
+        }
         // If the cluster has grown since this copy was taken, its members will soon connect.
         self.phase.store(Arc::new(AGAIN));
         tokio::time::sleep(LISTEN_MAX).await;

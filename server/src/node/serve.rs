@@ -358,7 +358,8 @@ impl NodeParts {
         jobs.start("proposals", async move { proposals.work(queued).await });
         let membership = self.membership();
         jobs.start("membership", async move { _ = refuse.send(membership.run().await) });
-        let peer_mark = keep_peer_mark(Arc::clone(&self.cluster), Arc::clone(&self.peer_mark));
+        let mark = Arc::clone(&self.peer_mark);
+        let peer_mark = keep_peer_mark(Arc::clone(&self.cluster), self.commits.clone(), mark);
         jobs.start_on(&bulk, "peer mark", peer_mark);
         let (witness, peers) = (Arc::clone(&self.witness), self.peers.clone());
         jobs.start("witness", async move { witness.run(&peers).await });

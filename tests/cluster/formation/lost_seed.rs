@@ -1,6 +1,7 @@
 //! A seed that lost its disk has forgotten its promises, so it must not vote.
 
 use std::fs;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
 use harness::admin::{readiness, status};
@@ -8,7 +9,7 @@ use harness::cluster::{MOVED_WITHIN, settle};
 use harness::commands::run_on;
 use harness::cql::simple_keyspace;
 use harness::damage::Kind;
-use harness::{Advice, Cluster, Consistency, Node};
+use harness::{Advice, Cluster, Consistency, Node, log};
 
 /// The table that must survive.
 const TABLES: &[&str] = &["CREATE TABLE app.t (k int PRIMARY KEY, v text)"];
@@ -126,10 +127,23 @@ const WAITING: &str = "has lost the cluster metadata";
 fn damage_all_files(node: &Node) -> Result<()> {
     for kind in [Kind::Table, Kind::Log] {
         for file in kind.files(&node.data_dir())? {
-            fs::write(&file, vec![0xA5; usize::try_from(file.metadata()?.len())?])?;
+            overwrite(&file)?;
         }
     }
     Ok(())
+}
+
+fn overwrite(file: &Path) -> Result<()> {
+    Ok(fs::write(file, vec![0xA5; usize::try_from(file.metadata()?.len())?])?)
+}
+
+/// Returns the `SSTables` with the metadata of a stopped node, oldest first.
+fn metadata_tables(node: &Node) -> Result<Vec<PathBuf>> {
+    let mut tables = Kind::Table.files(&node.data_dir())?;
+    // This is the end of the property `rocksdb.column.family.name`, with its value.
+    let has_metadata = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).contains("nameregister");
+    tables.retain(|table| fs::read(table).is_ok_and(has_metadata));
+    Ok(tables)
 }
 
 /// Waits until a node has the file that records its peers, or until it has none.
@@ -164,17 +178,55 @@ fn the_only_seed_takes_its_lost_metadata_from_a_peer() -> Result<()> {
     cluster.finish()
 }
 
-/// The second case has two more seeds with empty disks, which need the first one's vote.
+#[test]
+fn a_seed_whose_older_metadata_lists_no_peer_waits_too() -> Result<()> {
+    let builder = Cluster::builder("once-alone").nodes(2).seeds(1).listed(SALVAGE);
+    let mut cluster = builder.start_first(1)?;
+    cluster.define_app(1, TABLES)?;
+    // Each start moves the metadata from the WAL into a new SSTable.
+    cluster.node(0).stop()?;
+    cluster.bring_up(0)?;
+    cluster.rejoin(1)?;
+    cluster.wait_settled(2)?;
+    cluster.define(&["CREATE TABLE app.u (k int PRIMARY KEY)"])?;
+    cluster.node(0).stop()?;
+    cluster.rejoin(0)?;
+    wait_peer_mark(cluster.node(0), true)?;
+    cluster.kill_all()?;
+    let tables = metadata_tables(cluster.node(0))?;
+    ensure!(tables.len() > 1, "no older metadata is left");
+    overwrite(&tables[tables.len() - 1])?;
+    cluster.node(0).start()?;
+    cluster.node(0).wait_reason(WAITING)?;
+
+    cluster.node(1).start()?;
+    cluster.advice(0, "seed reform")?.follow()?;
+    cluster.wait_ready()?;
+    settle("the later table", || cluster.node(0).client()?.run("SELECT k FROM app.u"))?;
+    cluster.allow_logged(&["seed reform"])?;
+    cluster.finish()
+}
+
+/// The later cases have two more seeds with empty disks, which need the first one's vote. In the
+/// last one, the seed still has the record that it was a member.
 #[test]
 fn a_seed_whose_peers_are_gone_forms_a_new_cluster_as_advised() -> Result<()> {
-    for seeds in [1, 3] {
+    for (seeds, loses_all) in [(1, true), (3, true), (3, false)] {
         let builder = Cluster::builder("last-seed").nodes(3).seeds(seeds).listed(SALVAGE);
         let mut cluster = builder.start_app(TABLES)?;
         let address = cluster.addresses()[0];
         let before = status(address)?;
         wait_peer_mark(cluster.node(0), true)?;
+        cluster.wait_settled(3)?;
+        // A start moves the metadata from the WAL into an SSTable.
+        cluster.node(0).stop()?;
+        cluster.rejoin(0)?;
         cluster.kill_all()?;
-        damage_all_files(cluster.node(0))?;
+        if loses_all {
+            damage_all_files(cluster.node(0))?;
+        } else {
+            metadata_tables(cluster.node(0))?.iter().try_for_each(|table| overwrite(table))?;
+        }
         (1..3).try_for_each(|node| cluster.node(node).empty())?;
         cluster.start_all()?;
         cluster.node(0).wait_reason(WAITING)?;
@@ -188,6 +240,8 @@ fn a_seed_whose_peers_are_gone_forms_a_new_cluster_as_advised() -> Result<()> {
         fs::remove_file(file.with_context(|| format!("no file to delete in: {shown}"))?)?;
         cluster.wait_ready()?;
         ensure!(status(address)?.cluster != before.cluster);
+        cluster.node(0).wait_logged(log::LOST_WRITES)?;
+        ensure!(!cluster.node(0).data_dir().join("rows.damaged-1/RECOVERED").exists());
         cluster.define_app(3, TABLES)?;
         wait_peer_mark(cluster.node(0), true)?;
         cluster.finish()?;

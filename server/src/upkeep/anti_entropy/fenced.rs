@@ -29,7 +29,7 @@ use schema::{KeyRange, Snapshot, TableEpoch};
 use super::AntiEntropy;
 use super::shared_ranges::{SharedRanges, lists_of, shares};
 use crate::faults::{Faults, plant};
-use crate::membership::LISTEN_MAX;
+use crate::membership::{LISTEN_MAX, has_just_formed};
 use crate::replica::GroupId;
 use crate::store::engine::EngineError;
 use crate::store::identity::{Origin, RenewalReason, StoreIdentity};
@@ -197,8 +197,9 @@ impl<'a> Recovery<'a> {
         if declared != Some(Declaration::Cloned) {
             report.add(&self.unproven);
         }
-        // A lone node also has the only copy of the schema.
-        if report.keyspaces.is_empty() && snapshot.value.members.len() > 1 {
+        // A lone node also has the only copy of the schema, and a new cluster has no copy.
+        let has_lost_cluster = declared.is_none() && has_just_formed(snapshot, me.store);
+        if report.keyspaces.is_empty() && snapshot.value.members.len() > 1 && !has_lost_cluster {
             // An earlier process may have reported a loss, and ended before it lowered the fence.
             return Ok(losses.is_shared_with(me.store));
         }
