@@ -31,7 +31,7 @@ const SUPERSEDED: &[u8] = b"superseded/";
 
 /// The kept tables of a store.
 pub(super) struct KeptTables {
-    engine: Arc<dyn Engine>,
+    pub(super) engine: Arc<dyn Engine>,
     tables: Mutex<BTreeSet<KeptTable>>,
 }
 

@@ -191,6 +191,10 @@ impl MetadataCache {
         let has_spare = spare_copy::is_alone(&value);
         let value = EncodedMetadata::from(&value);
         self.commits.commit(Learn { value: value.clone(), has_spare }).await?;
+        if has_spare && let Some((kept, known)) = self.kept.get().zip(known) {
+            let engine = kept.engine.as_ref();
+            spare_copy::protect_new_columns(engine, &known.value.schema, &snapshot.value.schema);
+        }
         self.deltas.note_chosen(&value);
         if self.peers.cluster.install(snapshot) {
             tracing::info!(epoch = self.peers.cluster.epoch(), "installed new cluster metadata");

@@ -9,11 +9,11 @@
 //! ```
 //!
 //! Invariant: both copies change in one batch. They are in different column families, so no
-//! `SSTable` has both.
+//! `SSTable` has both. One WAL record has both, so a value with new column ids is flushed at once.
 
 use bytes::Bytes;
 use ring::register::RegisterValue as _;
-use schema::ClusterMetadata;
+use schema::{ClusterMetadata, Schema};
 
 use super::{CHOSEN, LoadError, acceptor};
 use crate::store::engine::{Batch, Durability, Engine, Family};
@@ -29,6 +29,28 @@ pub(crate) struct StoredValue {
 /// Whether a cluster has one member and one acceptor.
 pub(super) fn is_alone(value: &ClusterMetadata) -> bool {
     value.members.len() == 1 && value.acceptors.now().as_slice().len() == 1
+}
+
+/// Takes the stored value `next` out of the WAL, if it adds a column or a field to `known`. Rows
+/// could outlive a damaged WAL record, and the next new column would then show their values.
+pub(super) fn protect_new_columns(engine: &dyn Engine, known: &Schema, next: &Schema) {
+    if adds_columns(known, next)
+        && let Err(error) = engine.maintenance().start_flush(Family::Register)
+    {
+        tracing::debug!(%error, "the new cluster metadata stays in the WAL");
+    }
+}
+
+fn adds_columns(known: &Schema, next: &Schema) -> bool {
+    known.keyspaces.iter().any(|(name, old)| {
+        let Some(new) = next.keyspaces.get(name) else { return false };
+        let has_new_column = old.tables.iter().any(|(name, old)| {
+            new.tables.get(name).is_some_and(|new| new.next_column > old.next_column)
+        });
+        let has_changed_type =
+            old.types.iter().any(|(name, old)| new.types.get(name).is_some_and(|new| new != old));
+        has_new_column || has_changed_type
+    })
 }
 
 /// Returns the newest chosen value that the store has.

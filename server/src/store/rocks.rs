@@ -47,7 +47,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
-use rocksdb::{ColumnFamily, DB, ErrorKind, Range, properties};
+use rocksdb::{ColumnFamily, DB, ErrorKind, FlushOptions, Range, properties};
 use schema::{KeyRange, Order, TableEpoch};
 use tokio::sync::watch;
 
@@ -451,6 +451,13 @@ impl Maintenance for RocksEngine {
     fn reclaim_range(&self, family: Family, range: &KeyRange) -> Result<(), EngineError> {
         self.sync()?;
         self.drop_tables(family, range)
+    }
+
+    fn start_flush(&self, family: Family) -> Result<(), EngineError> {
+        self.room()?;
+        let mut options = FlushOptions::default();
+        options.set_wait(false);
+        self.db.flush_cf_opt(self.family(family), &options).map_err(read_error)
     }
 
     fn make_room(&self) -> Result<(), EngineError> {

@@ -114,6 +114,36 @@ fn a_node_with_older_metadata_keeps_its_rows_out_of_new_tables_and_table_epochs(
 }
 
 #[test]
+fn a_damaged_wal_gives_no_new_column_the_values_of_another() -> Result<()> {
+    let builder = Cluster::builder("lone-column").nodes(1).seeds(0);
+    let mut cluster = builder.listed(log::DAMAGE).start()?;
+    cluster.define_app(1, FIRST_SCHEMA)?;
+    restart(&mut cluster)?;
+    let tables = tables_of(cluster.node(0), "register")?;
+    cluster.define(&["ALTER TABLE app.users ADD secret text"])?;
+    let mut client = cluster.node(0).client()?;
+    let secret = "s".repeat(2_000);
+    for key in 0..100 {
+        client.run(&format!("INSERT INTO app.users (k, secret) VALUES ({key}, '{secret}')"))?;
+    }
+    wait::until_ok("the flush of the metadata", LIMIT, || {
+        ensure!(tables_of(&cluster.nodes()[0], "register")? != tables);
+        Ok(())
+    })?;
+    cluster.kill_all()?;
+    // The oldest WAL begins with the `ALTER`.
+    Harm::Sector.apply(&Kind::Log.files(&cluster.node(0).data_dir())?[0])?;
+
+    cluster.bring_up(0)?;
+    cluster.define(&["ALTER TABLE app.users ADD note text"])?;
+    let mut client = cluster.node(0).client()?;
+    let notes = client.rows("SELECT note FROM app.users")?.shown()?;
+    ensure!(notes.iter().all(|note| note == "null"), "a new column has values");
+    ensure!(client.rows("SELECT secret FROM app.users")?.shown()?.contains(&secret));
+    cluster.finish()
+}
+
+#[test]
 fn a_secured_node_admits_no_dropped_role_and_no_stranger() -> Result<()> {
     let builder = Cluster::builder("lone-secured").nodes(1).seeds(0).secured();
     let mut cluster = builder.listed(log::DAMAGE).listed(&["audit"]).start()?;

@@ -79,6 +79,14 @@ pub trait Maintenance: Send + Sync {
         Ok(())
     }
 
+    /// Starts to write a family's memtable to an `SSTable`. Damage to the WAL then cannot lose it.
+    ///
+    /// # Errors
+    /// The disk is nearly full, writes are stalled, or a disk error.
+    fn start_flush(&self, _family: Family) -> Result<(), EngineError> {
+        Ok(())
+    }
+
     /// Compacts the rows of a range, which frees the space of overwritten and deleted values and
     /// removes their keys from scans. This is slow.
     fn compact(&self, _range: &KeyRange) {}
