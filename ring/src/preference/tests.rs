@@ -173,6 +173,19 @@ fn while_a_partition_moves_both_lists_count() {
 }
 
 #[test]
+fn replicas_spread_over_racks_before_a_rack_gets_a_second_one() {
+    // Nodes 0, 1 and 3 are in rack 1, and nodes 2 and 4 are in rack 2.
+    let ring = ring(&[(1, 1), (1, 1), (1, 2), (1, 1), (1, 2)], &[0, 1, 2, 3, 4]);
+    let replicas = |factor, partition| {
+        let partition = ring.partitions().numbered(partition).unwrap();
+        Placement::new(&ring, per_datacenter(&[(1, factor)])).replicas(partition).to_vec()
+    };
+    assert_eq!(replicas(2, 0), hosts(&[0, 2]), "node 1 shares the rack of node 0");
+    assert_eq!(replicas(3, 0), hosts(&[0, 1, 2]), "three replicas must repeat a rack");
+    assert_eq!(replicas(3, 2), hosts(&[2, 3, 4]));
+}
+
+#[test]
 fn a_placement_knows_the_data_center_of_each_replica() {
     let ring = ring(&[(1, 1), (2, 1), (1, 1)], &[0, 1, 2]);
     let placement = Placement::new(&ring, simple(2));

@@ -76,6 +76,22 @@ fn levels_require_what_cassandra_requires() {
 }
 
 #[test]
+fn a_quorum_of_five_is_three_different_replicas() {
+    let mut tally = five(Quorum, "a");
+    assert_eq!(tally.required(), 3);
+    assert!(tally.acknowledge(host(4)));
+    assert!(!tally.acknowledge(host(4)), "a replica counts once");
+    assert!(!tally.acknowledge(host(9)), "this node is no replica");
+    assert!(tally.acknowledge(host(0)));
+    assert_eq!(tally.received(), 2);
+    assert!(!tally.is_met());
+    assert!(tally.acknowledge(host(1)));
+    assert!(tally.is_met());
+    assert!(!tally.acknowledge(host(2)), "a fourth replica is not needed");
+    assert_eq!(tally.received(), 3);
+}
+
+#[test]
 fn too_few_live_replicas_are_reported_with_cassandras_numbers() {
     let check = |level, local, alive: &[usize]| unavailable(&five(level, local), alive);
     assert_eq!(check(Quorum, "a", &[0, 3, 4]), None);

@@ -106,6 +106,7 @@ macro_rules! conformance {
                 damage_to_the_synced_log_is_reported_until_it_is_settled
                 sequence_grows_with_every_batch_and_survives
                 stats_count_syncs_and_bytes
+                merges_combine_with_the_previous_value
                 merges_outlive_crashes_as_puts_do
                 torn_batch_of_merges_is_all_or_nothing
                 shuffled_merges_with_flushes_between_give_one_value
@@ -361,6 +362,33 @@ fn cell(column: u32, timestamp: i64, value: &str) -> Bytes {
 
 fn joined(operands: &[&Bytes]) -> Bytes {
     merge_encoded(None, operands.iter().copied().map(Bytes::as_ref)).into()
+}
+
+pub(super) fn merges_combine_with_the_previous_value(mut lab: impl Lab) {
+    let old = cell(1, 1, "old");
+    let new = cell(1, 2, "new");
+    let other_column = cell(2, 1, "other");
+    let mut batch = Batch::default();
+    for key in ["put", "deleted"] {
+        batch.put(Family::Rows, key, new.clone());
+    }
+    lab.commit(&batch, Durability::Unsynced);
+    let mut batch = Batch::default();
+    batch.delete(Family::Rows, "deleted");
+    lab.commit(&batch, Durability::Unsynced);
+    lab.merge("blank", &new);
+    for key in ["blank", "put", "deleted"] {
+        lab.merge(key, &old);
+        lab.merge(key, &other_column);
+    }
+    // The first round reads the memtable, and the second one reads the files.
+    for _ in 0..2 {
+        assert_eq!(lab.get("blank"), Some(joined(&[&new, &other_column])));
+        assert_eq!(lab.get("put"), Some(joined(&[&new, &other_column])));
+        assert_eq!(lab.get("deleted"), Some(joined(&[&old, &other_column])));
+        lab.flush();
+        lab.reopen();
+    }
 }
 
 pub(super) fn merges_outlive_crashes_as_puts_do(mut lab: impl Lab) {

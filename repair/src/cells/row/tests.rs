@@ -98,6 +98,18 @@ fn a_row_without_marker_or_value_only_deletes() {
     assert!(!marked.is_removal() && !set.is_removal() && !row.is_removal());
 }
 
+#[test]
+fn an_expired_cell_stays_and_hides_what_it_replaced() {
+    let mut row = Row::default();
+    row.set(1, at(5, 1), NEVER, text("old"));
+    row.set(1, at(6, 1), Expiry::At(100), text("short"));
+    assert_eq!(row.cell(1, 99).unwrap().value, text("short"));
+    assert_eq!(row.cell(1, 100), None);
+    // A stale replica sends the old value again.
+    row.set(1, at(5, 1), NEVER, text("old"));
+    assert_eq!(row.cell(1, 100), None);
+}
+
 proptest! {
     #[test]
     fn merge_is_a_join(a in row(), b in row(), c in row()) {

@@ -130,6 +130,17 @@ fn a_later_update_of_a_batch_starts_from_what_the_earlier_write_made() {
 // Which versions a write supersedes.
 
 #[test]
+fn a_write_replaces_what_its_context_covers_and_nothing_else() {
+    let seen = dot(2, 1, 1);
+    let unseen = dot(3, 1, 1);
+    let local = row([seen, unseen], [version(seen, "seen"), version(unseen, "unseen")]);
+    let done = stamped(&local, &write(&[seen], insert("mine")));
+    let dots: Vec<Dot> = done.row.versions().iter().map(|version| version.dot).collect();
+    assert_eq!(dots, [dot(1, 101, 1), unseen]);
+    assert_eq!(done.replaced, 1);
+}
+
+#[test]
 fn a_missing_row_is_treated_as_an_empty_row() {
     let write = write(&[], insert("first"));
     let none = stamp(None, &write, &mut minter(1)).unwrap();
