@@ -40,7 +40,6 @@ const OURS: &[(&str, &[&str])] = &[
         "tests",
         &["driver", "harness", "repair", "ring", "schema", "security", "sql", "types", "wire"],
     ),
-    ("tests/driver-api", &["driver"]),
     ("tests/sim", &["harness", "ring", "schema", "security", "server", "types"]),
 ];
 

@@ -32,7 +32,6 @@ const CRATES: &[&str] = &[
     "tools",
     "starling",
     "tests",
-    "tests/driver-api",
     "tests/harness",
     "tests/sim",
 ];
