@@ -112,6 +112,7 @@ pub struct Row {
 /// assert_eq!(row.raw(0).map(|bytes| &bytes[..]), Some(&[1, 2][..]));
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
 pub enum ReadError {
     /// The result has no such column.
     #[error("the result has no column {name}")]

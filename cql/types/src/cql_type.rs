@@ -175,6 +175,7 @@ impl fmt::Display for CqlType {
 
 /// Why a type could not be parsed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
 pub enum TypeError {
     /// The type name is unknown or unsupported.
     #[error("unknown type {name}")]

@@ -51,6 +51,7 @@ pub enum Order {
 
 /// Why a key could not be decoded.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
 pub enum KeyError {
     /// The key ends inside a component.
     #[error("key ends inside a component")]

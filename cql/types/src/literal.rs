@@ -14,6 +14,7 @@ use crate::{CqlType, Duration, Value, date};
 
 /// Why a literal could not be parsed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
 pub enum LiteralError {
     /// The text does not match the type's literal syntax.
     #[error("'{text}' is not {}{}", kind.with_article(), example(kind))]

@@ -76,6 +76,7 @@ pub enum Value {
 
 /// Why a value could not be validated, decoded or encoded as a given type.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
 pub enum ValueError {
     /// The value has an invalid length for its type.
     #[error("{kind} takes {expected} bytes, not {len}")]
