@@ -135,7 +135,7 @@ impl Backlog {
     pub(super) fn load(engine: &dyn Engine) -> Result<Self, EngineError> {
         let backlog = Self::default();
         if let Some(ring) =
-            CountedTables::load(engine)?.and_then(|it| Partitions::new(it.partitions))
+            CountedTables::load(engine)?.and_then(|counted| Partitions::new(counted.partitions))
         {
             backlog.start(ring, engine)?;
         }
@@ -148,7 +148,8 @@ impl Backlog {
         if self.ring.get().is_none() {
             let range = KeyRange::prefix(OUTLOOKS);
             let stored = engine.rows(Family::Local, &range, Order::Forward, usize::MAX)?;
-            self.outlooks().extend(stored.iter().filter_map(|(key, it)| decode(ring, key, it)));
+            self.outlooks()
+                .extend(stored.iter().filter_map(|(key, value)| decode(ring, key, value)));
             self.ring.get_or_init(|| ring);
         }
         Ok(())

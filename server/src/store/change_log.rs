@@ -209,13 +209,14 @@ impl LocalLogs {
 
     /// The current metadata, if any table is logged.
     pub fn snapshot(&self) -> Option<Arc<Snapshot>> {
-        self.source.get()?.0.snapshot().filter(|it| !it.value.change_logs.is_empty())
+        self.source.get()?.0.snapshot().filter(|snapshot| !snapshot.value.change_logs.is_empty())
     }
 
     /// Whether a table has a log. `None` stands for any table.
     pub(super) fn may_log(&self, table: Option<TableId>) -> bool {
-        let has_log =
-            |it: Arc<Snapshot>| table.is_none_or(|id| it.value.change_logs.of(id).is_some());
+        let has_log = |snapshot: Arc<Snapshot>| {
+            table.is_none_or(|id| snapshot.value.change_logs.of(id).is_some())
+        };
         self.snapshot().is_some_and(has_log)
     }
 

@@ -160,7 +160,7 @@ pub(super) fn create_private(path: &Path) -> io::Result<()> {
 fn close_rows_to_others(home: &Path) {
     for entry in fs::read_dir(home).into_iter().flatten().flatten().filter(has_rows_name) {
         let path = entry.path();
-        let mode = fs::metadata(&path).map_or(0, |it| it.permissions().mode());
+        let mode = fs::metadata(&path).map_or(0, |metadata| metadata.permissions().mode());
         if mode & 0o007 != 0
             && let Err(error) =
                 fs::set_permissions(&path, fs::Permissions::from_mode(mode & 0o7770))
@@ -172,7 +172,7 @@ fn close_rows_to_others(home: &Path) {
 
 /// Whether an entry is named like the engine's directory, or like a copy that a salvage has made.
 fn has_rows_name(entry: &fs::DirEntry) -> bool {
-    entry.file_name().to_str().is_some_and(|it| it == "rows" || it.starts_with("rows."))
+    entry.file_name().to_str().is_some_and(|name| name == "rows" || name.starts_with("rows."))
 }
 
 /// Writes this process's id into the lock file.

@@ -74,7 +74,7 @@ impl HintTargets {
 
     /// Returns the number of hints for each of these hosts, which is at least one.
     pub fn pending(&self) -> BTreeMap<HostId, u64> {
-        self.0.lock().targets.iter().map(|(host, it)| (*host, it.pending.max(1))).collect()
+        self.0.lock().targets.iter().map(|(host, target)| (*host, target.pending.max(1))).collect()
     }
 
     /// Returns the last write of a hint for `host`.
@@ -84,12 +84,16 @@ impl HintTargets {
 
     /// Records that all hints up to `last` are deleted. Removes the host unless it has later ones.
     pub fn clear(&self, host: HostId, last: Option<LastHint>) {
-        self.0.lock().targets.retain(|it, target| (*it, Some(target.last)) != (host, last));
+        self.0.lock().targets.retain(|other, target| (*other, Some(target.last)) != (host, last));
     }
 
     /// Whether the count for `host` may be wrong.
     pub fn needs_recount(&self, host: HostId) -> bool {
-        self.0.lock().targets.get(&host).is_some_and(|it| it.is_estimate || it.pending == 0)
+        self.0
+            .lock()
+            .targets
+            .get(&host)
+            .is_some_and(|target| target.is_estimate || target.pending == 0)
     }
 
     /// Counts the next hints for `host`, and returns whether more follow. Only one call at a time
@@ -143,7 +147,7 @@ impl HintTargets {
 
     /// Classifies the hints of a batch that is about to be committed.
     pub(super) fn stage(&self, engine: &dyn Engine, batch: &Batch) -> Vec<HintChange> {
-        let total = || self.0.lock().targets.values().map(|it| it.pending).sum::<u64>();
+        let total = || self.0.lock().targets.values().map(|target| target.pending).sum::<u64>();
         let looks_up = batch.keys(Family::Hints).next().is_some() && total() < LOOKED_UP_MAX;
         let classify = |(key, change): (&Bytes, &StoreOp)| {
             if *change == StoreOp::Delete {

@@ -245,7 +245,7 @@ pub fn declare_rollback(files: &dyn Directory, old_rows: OldRows) -> Result<Host
 
 /// Returns the store id in an identity record, or `None` if the record is missing or unreadable.
 pub(super) fn store_in(record: Option<&[u8]>) -> Option<StoreId> {
-    Record::decode(record).map(|it| it.store)
+    Record::decode(record).map(|record| record.store)
 }
 
 impl StoreIdentity {
@@ -291,9 +291,9 @@ impl Identity {
                 stand(host, StoreId(fresh()), origin)
             }
         };
-        let found_counter = rows.record().map(|it| it.counter);
+        let found_counter = rows.record().map(|record| record.counter);
         let counter = found_counter.unwrap_or(0) + 1;
-        let mark = file.record().map(|it| it.store);
+        let mark = file.record().map(|record| record.store);
         let old_copy = OldCopy::load(engine)?;
         let refused = old_copy.as_ref().and_then(OldCopy::refused_names);
         let was_allowed = old_copy.as_ref().map_or(Ok(false), |copy| copy.may_drop(engine))?;

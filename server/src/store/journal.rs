@@ -80,7 +80,7 @@ impl JournalRecords {
     pub(super) fn load(engine: &dyn Engine, faults: Faults) -> Result<Self, EngineError> {
         let mut stored = TrustRecord::load(engine)?;
         plant!(faults, NumbersRestart, stored = None);
-        let numbers = stored.map_or(0..0, |it| it.numbers);
+        let numbers = stored.map_or(0..0, |record| record.numbers);
         let (mut state, kept) = (State::default(), range_of(&(numbers.start..u64::MAX)));
         if let Some((key, value)) = engine.rows(Family::Journal, &kept, Order::Reverse, 1)?.pop() {
             let mut changes = Changes::default();
@@ -188,7 +188,7 @@ impl TrustRecord {
     /// # Errors
     /// The disk cannot be read.
     pub fn load(engine: &dyn Engine) -> Result<Option<Self>, EngineError> {
-        Ok(engine.get(Family::Local, TRUST)?.and_then(|it| postcard::from_bytes(&it).ok()))
+        Ok(engine.get(Family::Local, TRUST)?.and_then(|bytes| postcard::from_bytes(&bytes).ok()))
     }
 }
 

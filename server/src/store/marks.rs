@@ -53,7 +53,8 @@ impl Marks {
     ) {
         let written = batch.keys(Family::Rows).filter_map(|key| RowKey::slice_of(key));
         let mut last = None;
-        let mut changed = written.chain(emptied).filter(|it| last.replace(*it) != Some(*it));
+        let mut changed =
+            written.chain(emptied).filter(|slice| last.replace(*slice) != Some(*slice));
         let Some(first) = changed.next() else { return };
         let mut tables = self.tables.lock();
         for (table_epoch, slice) in std::iter::once(first).chain(changed) {
@@ -98,7 +99,8 @@ fn mark_ranges<'a>(
 ) -> impl Iterator<Item = (usize, &'a [u64])> {
     let [start, end] = [*tokens.start(), *tokens.end()].map(Slice::of);
     let [first, last] = [start, end].map(|slice| usize::from(slice.number()));
-    let blocks = tables.get(&table_epoch).map(|it| it.range(place_of(start).0..=place_of(end).0));
+    let blocks =
+        tables.get(&table_epoch).map(|blocks| blocks.range(place_of(start).0..=place_of(end).0));
     blocks.into_iter().flatten().map(move |(number, block)| {
         let start = usize::from(*number) * BLOCK;
         let (from, to) = (start.max(first), (start + BLOCK).min(last + 1));

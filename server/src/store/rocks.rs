@@ -542,7 +542,8 @@ fn read_error(error: rocksdb::Error) -> EngineError {
 
 /// Whether a message of RocksDB has an error of the operating system that no wrong byte explains.
 fn is_of_system(message: &str) -> bool {
-    let is_explained = ["No such file", "Invalid argument"].iter().any(|it| message.contains(it));
+    let is_explained =
+        ["No such file", "Invalid argument"].iter().any(|cause| message.contains(cause));
     message.contains("IO error") && !is_explained
 }
 

@@ -104,7 +104,7 @@ impl Runs {
         if previous.is_some() {
             earlier.push(current.run, if is_whole { engine.sequence() } else { 0 });
         }
-        let follows_unlisted = previous.map(|it| it.counter) != start.found_counter;
+        let follows_unlisted = previous.map(|run| run.counter) != start.found_counter;
         if follows_unlisted && let Some(bound_us) = clock_bound::own_bound(engine)? {
             // That run has reported no places, but its time tells the age of the rows.
             current.run = Run { generation: current.run.generation, ..Run::default() };
@@ -185,7 +185,8 @@ impl Runs {
         let mut runs = self.earlier.listed.iter().map(|(run, _)| run);
         // The copy may have been started since. Those runs do not make its rows any younger.
         let began_before = |run: &&Run| {
-            run.generation <= lost.generation && run.times_us.is_some_and(|it| it.0 <= lost.time_us)
+            run.generation <= lost.generation
+                && run.times_us.is_some_and(|(first_us, _)| first_us <= lost.time_us)
         };
         let same = runs.clone().find(|run| run.id == lost.place.run && run.times_us.is_some());
         let times_us = same.or_else(|| runs.rfind(began_before)).and_then(|run| run.times_us);
@@ -263,7 +264,8 @@ impl EarlierRuns {
         self.listed.push_back((run, last_sequence));
         if self.listed.len() > RUNS_MAX {
             // The last run with a time tells the age of the rows, however many starts fail.
-            let is_kept = self.listed.iter().rposition(|(it, _)| it.times_us.is_some()) == Some(0);
+            let is_kept =
+                self.listed.iter().rposition(|(run, _)| run.times_us.is_some()) == Some(0);
             let last = self
                 .listed
                 .remove(is_kept.into())

@@ -305,7 +305,7 @@ impl Engine for MemoryEngine {
         !self.is_disk_slow()
             && self
                 .rows(Family::Rows, &span.range(), Order::Forward, 1)
-                .is_ok_and(|it| it.is_empty())
+                .is_ok_and(|rows| rows.is_empty())
     }
 
     fn scan_in(

@@ -60,8 +60,8 @@ pub(super) trait Lab: Sized {
     }
 
     fn merge(&mut self, key: &str, operand: &Bytes) {
-        commit_unsynced(self.engine(), |it| {
-            it.merge(Family::Rows, key.to_owned(), operand.clone());
+        commit_unsynced(self.engine(), |batch| {
+            batch.merge(Family::Rows, key.to_owned(), operand.clone());
         });
     }
 

@@ -62,10 +62,10 @@ impl Writer {
         let stopped = if identity.is_kept() { stop_record::take(engine, store)? } else { None };
         Ok(Self {
             store,
-            id: stopped.map_or(store.writer_id(drawn), |it| it.writer),
+            id: stopped.map_or(store.writer_id(drawn), |record| record.writer),
             drawn,
-            next_epoch: stopped.map_or(sequence + 1, |it| it.next_epoch),
-            unredeemed: stopped.map(|it| it.ticket),
+            next_epoch: stopped.map_or(sequence + 1, |record| record.next_epoch),
+            unredeemed: stopped.map(|record| record.ticket),
             deposited: None,
             may_mint_alone: false,
         })

@@ -143,7 +143,7 @@ impl RangeIndex {
             if state.created > created {
                 self.apply(&mut state, batch, &committed, after);
             }
-            let at = state.sharing.partition_point(|it| *it < created);
+            let at = state.sharing.partition_point(|other| *other < created);
             state.sharing.remove(at);
             self.is_used.store(!state.partitions.is_empty(), Ordering::Relaxed);
             return committed;
@@ -218,7 +218,8 @@ impl RangeIndex {
         let mut state = self.state_at(engine.sequence());
         let (used, complete) = (state.next_use(), state.complete_up_to());
         let partition = state.partitions.get_mut(prefix);
-        let partition = partition.filter(|it| it.loaded_at.is_some() && it.number <= complete)?;
+        let partition = partition
+            .filter(|partition| partition.loaded_at.is_some() && partition.number <= complete)?;
         partition.used = used;
         Some(RangeDeletion { timestamp: partition.ranges.at(clustering) })
     }
@@ -233,7 +234,7 @@ impl RangeIndex {
         tier: Tier,
         range: &KeyRange,
     ) -> Result<IndexedSnapshot<'a>, EngineError> {
-        if let Some(index) = index.filter(|it| it.is_used.load(Ordering::Relaxed)) {
+        if let Some(index) = index.filter(|index| index.is_used.load(Ordering::Relaxed)) {
             for _ in 0..ATTEMPTS_MAX {
                 let rows = engine.snapshot(tier)?;
                 let sequence = rows.sequence();
@@ -258,7 +259,8 @@ impl RangeIndex {
         let overlapping =
             overlapping.take_while(|(prefix, _)| range.end().is_none_or(|end| *prefix < end));
         let mut views = Vec::new();
-        for (prefix, partition) in overlapping.filter(|(_, it)| it.number <= complete) {
+        for (prefix, partition) in overlapping.filter(|(_, partition)| partition.number <= complete)
+        {
             let Some(loaded_at) = partition.loaded_at else { continue };
             if !is_current || sequence < loaded_at {
                 return None;
@@ -394,7 +396,7 @@ impl PartitionRanges<'_> {
                 && !partition.was_written(keys, self.writes, false)
             {
                 // The bounds may share the buffer of a request.
-                let [start, end] = [keys.start(), end].map(|it| Bytes::copy_from_slice(it));
+                let [start, end] = [keys.start(), end].map(|bound| Bytes::copy_from_slice(bound));
                 partition.dead_spans.insert(start, end, rows, self.sequence);
             }
             true
@@ -439,12 +441,16 @@ impl State {
 
     fn retain(&mut self, is_kept: impl Fn(&Bytes, &IndexedPartition) -> bool) {
         self.partitions.retain(|prefix, partition| is_kept(prefix, partition));
-        self.bytes = self.partitions.iter().map(|(prefix, it)| it.bytes(prefix)).sum();
+        self.bytes =
+            self.partitions.iter().map(|(prefix, partition)| partition.bytes(prefix)).sum();
     }
 
     /// Keeps the most recently used partitions that fit into `bytes_max`.
     fn evict_down_to(&mut self, bytes_max: usize) {
-        let sizes = self.partitions.iter().map(|(prefix, it)| (it.used, it.bytes(prefix)));
+        let sizes = self
+            .partitions
+            .iter()
+            .map(|(prefix, partition)| (partition.used, partition.bytes(prefix)));
         let mut sizes: Vec<_> = sizes.collect();
         sizes.sort_unstable();
         let mut bytes = 0;

@@ -409,7 +409,7 @@ impl Engine for RowCache {
         let mut outdated = Batch::default();
         outdated.remove_range(file.family, file.range.clone());
         let mut is_ingested = false;
-        self.change(&outdated, || self.engine.ingest(file).map(|it| is_ingested = it))?;
+        self.change(&outdated, || self.engine.ingest(file).map(|outcome| is_ingested = outcome))?;
         Ok(is_ingested)
     }
 

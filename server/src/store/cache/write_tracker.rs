@@ -90,7 +90,8 @@ impl WriteTracker {
         if batch.removed().any(|(family, _)| family == Family::Rows) {
             self.removed.fetch_max(number, SeqCst);
         }
-        let (heads, mut last) = (batch.keys(Family::Rows).filter_map(|it| it.first_chunk()), None);
+        let (heads, mut last) =
+            (batch.keys(Family::Rows).filter_map(|key| key.first_chunk()), None);
         for head in heads.filter(|head| last.replace(*head) != Some(*head)) {
             self.slots[self.slot_of(head)].fetch_max(number, Relaxed);
         }
@@ -102,7 +103,7 @@ impl WriteTracker {
             observer.on_commit(batch, outcome.is_ok());
         }
         let Commits { last, running } = &mut *self.commits.lock();
-        running.retain(|it| *it != number);
+        running.retain(|other| *other != number);
         self.finished.store(running.first().map_or(*last, |oldest| oldest - 1), SeqCst);
         outcome
     }
@@ -175,7 +176,7 @@ mod tests {
             point(1)
         });
         let are_current =
-            [before, during, point(1), other].map(|it| tracker.is_unwritten_since(it));
+            [before, during, point(1), other].map(|point| tracker.is_unwritten_since(point));
         assert_eq!(are_current, [false, false, true, true]);
         assert!(tracker.is_observed_since(before));
     }

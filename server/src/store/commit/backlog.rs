@@ -19,7 +19,8 @@ impl Mutation for SaveBacklog {
     type Answer = ();
 
     fn size(&self) -> usize {
-        RECORD_BYTES * (self.places.len() + self.tables.as_ref().map_or(0, |it| it.tables.len()))
+        RECORD_BYTES
+            * (self.places.len() + self.tables.as_ref().map_or(0, |counted| counted.tables.len()))
     }
 
     fn run(self, txn: &mut WriteTxn<'_>) {

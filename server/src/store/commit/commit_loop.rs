@@ -87,7 +87,7 @@ impl CommitLoop {
         let others = others.collect::<io::Result<Vec<_>>>()?;
         let first = self.lanes.remove(0).into_thread();
         named().spawn(move || {
-            let joined = |it: JoinHandle<_>| it.join().unwrap_or(Err(CommitFailure::Panicked));
+            let joined = |lane: JoinHandle<_>| lane.join().unwrap_or(Err(CommitFailure::Panicked));
             if let Err(failure) = others.into_iter().map(joined).fold(first(), Result::and) {
                 on_failure(failure);
             }
@@ -172,7 +172,7 @@ impl LaneLoop {
         *groups += 1;
         if mode == LaneMode::Exclusive && queue.limits.lanes > 1 {
             // The requests come from several queues, and the schedule needs their order of arrival.
-            taken.make_contiguous().sort_by_key(|it| it.number);
+            taken.make_contiguous().sort_by_key(|request| request.number);
         }
         let mut choice = schedule.choose(taken, &queue.limits);
         let mut run = Load::default();
@@ -198,7 +198,7 @@ impl LaneLoop {
             self.queue.end_turn(self.committer.lane.into());
             return Ok(ControlFlow::Continue(()));
         }
-        self.queue.close().into_iter().for_each(|it| it.work.refuse());
+        self.queue.close().into_iter().for_each(|request| request.work.refuse());
         // A stop has an exclusive turn, so no other lane can commit after this record.
         next.and_then(|_| self.committer.finish())?;
         Ok(ControlFlow::Break(()))

@@ -79,12 +79,14 @@ impl Lanes {
     /// Returns what a lane may run now.
     pub(super) fn next_mode(&self, lane: usize) -> Option<LaneMode> {
         let own = &self.states[lane];
-        if own.mode.is_some() || self.states.iter().any(|it| it.mode == Some(LaneMode::Exclusive)) {
+        if own.mode.is_some()
+            || self.states.iter().any(|state| state.mode == Some(LaneMode::Exclusive))
+        {
             return None;
         }
         if self.is_exclusive_due() {
             // No lane starts its own writes now, so the exclusive request cannot starve.
-            let mut are_idle = self.states.iter().all(|it| it.mode.is_none());
+            let mut are_idle = self.states.iter().all(|state| state.mode.is_none());
             plant!(self.faults, ExclusiveBesideLanes, are_idle = true);
             return are_idle.then_some(LaneMode::Exclusive);
         }
@@ -97,7 +99,7 @@ impl Lanes {
         let mode = self.next_mode(lane)?;
         self.states[lane].mode = Some(mode);
         self.states[lane].oldest_taken = match mode {
-            LaneMode::Own => self.states[lane].waiting.front().map(|it| it.number),
+            LaneMode::Own => self.states[lane].waiting.front().map(|request| request.number),
             LaneMode::Exclusive => self.oldest_waiting(),
         };
         match mode {
@@ -107,7 +109,7 @@ impl Lanes {
             }
             LaneMode::Exclusive => {
                 taken.append(&mut self.exclusive);
-                self.states.iter_mut().for_each(|it| taken.append(&mut it.waiting));
+                self.states.iter_mut().for_each(|state| taken.append(&mut state.waiting));
             }
         }
         Some(mode)
@@ -130,30 +132,30 @@ impl Lanes {
     /// The numbers from the oldest unfinished request up to the next one that will arrive.
     pub(super) fn unfinished(&self) -> Range<u64> {
         let next = self.arrived + 1;
-        let taken = self.states.iter().filter_map(|it| it.oldest_taken);
+        let taken = self.states.iter().filter_map(|state| state.oldest_taken);
         taken.chain(self.oldest_waiting()).min().unwrap_or(next)..next
     }
 
     /// Removes all waiting requests.
     pub(super) fn take_all(&mut self) -> Vec<Request> {
-        let own = self.states.iter_mut().flat_map(|it| it.waiting.drain(..));
+        let own = self.states.iter_mut().flat_map(|state| state.waiting.drain(..));
         self.exclusive.drain(..).chain(own).collect()
     }
 
     fn oldest_waiting(&self) -> Option<u64> {
-        let queues = self.states.iter().map(|it| &it.waiting).chain([&self.exclusive]);
-        queues.filter_map(VecDeque::front).map(|it| it.number).min()
+        let queues = self.states.iter().map(|state| &state.waiting).chain([&self.exclusive]);
+        queues.filter_map(VecDeque::front).map(|request| request.number).min()
     }
 
     fn is_exclusive_due(&self) -> bool {
-        let ahead = self.states.iter().map(|it| it.taken_ahead + self.ahead_in(it));
+        let ahead = self.states.iter().map(|state| state.taken_ahead + self.ahead_in(state));
         !self.exclusive.is_empty() && ahead.sum::<usize>() <= AHEAD_MAX
     }
 
     /// The number of a lane's waiting writes that arrived before every waiting exclusive request.
     fn ahead_in(&self, lane: &LaneState) -> usize {
         let Some(first) = self.exclusive.front() else { return lane.waiting.len() };
-        lane.waiting.partition_point(|it| it.number < first.number)
+        lane.waiting.partition_point(|request| request.number < first.number)
     }
 
     fn queue_of(&mut self, lane: Option<usize>) -> &mut VecDeque<Request> {
@@ -181,7 +183,7 @@ mod tests {
     fn start(lanes: &mut Lanes, lane: usize, most: usize) -> Option<Vec<Request>> {
         let mut taken = VecDeque::new();
         lanes.start(lane, &mut taken)?;
-        taken.make_contiguous().sort_by_key(|it| it.number);
+        taken.make_contiguous().sort_by_key(|request| request.number);
         let mut rest = taken.split_off(most.min(taken.len()));
         lanes.put_back(lane, &mut rest);
         Some(taken.into())
@@ -200,7 +202,7 @@ mod tests {
         lanes.end(0);
         assert_eq!(lanes.next_mode(0), None);
         lanes.end(1);
-        assert_eq!(start(&mut lanes, 1, usize::MAX).map(|it| it.len()), Some(501));
+        assert_eq!(start(&mut lanes, 1, usize::MAX).map(|group| group.len()), Some(501));
         push(&mut lanes, Some(0));
         assert_eq!(lanes.next_mode(0), None);
     }
@@ -214,7 +216,7 @@ mod tests {
             let mut running: [Option<Vec<Request>>; LANES as usize] = Default::default();
             // The token of each request that has not ended, by number.
             let mut open = std::collections::BTreeMap::new();
-            let drain = (0..10_000).map(|it| (7, it % usize::from(LANES), 200));
+            let drain = (0..10_000).map(|number| (7, number % usize::from(LANES), 200));
             for (action, lane, count) in steps.into_iter().chain(drain) {
                 if action < 4 {
                     let token = (action > 0).then_some(action + i64::try_from(lane).unwrap());
@@ -229,12 +231,12 @@ mod tests {
                     lanes.end(lane);
                 } else if let Some(group) = start(&mut lanes, lane, count) {
                     let tokens: std::collections::BTreeSet<_> =
-                        group.iter().map(|it| open[&it.number]).collect();
-                    for other in running.iter().flatten().flatten().map(|it| open[&it.number]) {
+                        group.iter().map(|request| open[&request.number]).collect();
+                    for other in running.iter().flatten().flatten().map(|request| open[&request.number]) {
                         prop_assert!(other.is_some() && !tokens.contains(&None));
                         prop_assert!(!tokens.contains(&other));
                     }
-                    if let Some(last) = group.iter().rfind(|it| it.lane.is_none()) {
+                    if let Some(last) = group.iter().rfind(|request| request.lane.is_none()) {
                         let earlier = open.range(..last.number).count();
                         prop_assert_eq!(group[earlier].number, last.number);
                     }

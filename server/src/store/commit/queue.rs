@@ -157,7 +157,7 @@ impl Queue {
         state.queued.bytes -= run.bytes;
         if state.is_closed {
             drop(state);
-            return rest.drain(..).for_each(|it| it.work.refuse());
+            return rest.drain(..).for_each(|request| request.work.refuse());
         }
         state.lanes.put_back(lane, rest);
         wake_lanes(state);

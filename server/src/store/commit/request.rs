@@ -60,7 +60,7 @@ impl Route {
     /// such as hints and receipts.
     pub fn of_rows<'a>(mut keys: impl Iterator<Item = &'a Bytes>, is_large: bool) -> Self {
         let head =
-            |key: &Bytes| (TableEpoch::of_key(key).map(|it| it.table), RowKey::token_of(key));
+            |key: &Bytes| (TableEpoch::of_key(key).map(|epoch| epoch.table), RowKey::token_of(key));
         let (mut table, mut token) = keys.next().map(head).unwrap_or_default();
         let class = if is_large { Class::Large } else { Class::Table(table.unwrap_or(0)) };
         for (other_table, other_token) in keys.map(head) {

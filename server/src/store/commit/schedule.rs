@@ -65,7 +65,7 @@ impl Schedule {
     ) -> Choice<'a> {
         let mut has_small = false;
         let mut has_large = false;
-        for request in waiting.iter().filter(|it| it.work.class() != Class::Ordered) {
+        for request in waiting.iter().filter(|request| request.work.class() != Class::Ordered) {
             let class = request.work.class();
             has_large |= class == Class::Large;
             has_small |= class != Class::Large;
@@ -76,7 +76,8 @@ impl Schedule {
                 }
             }
         }
-        let is_first_large = waiting.front().is_some_and(|it| it.work.class() == Class::Large);
+        let is_first_large =
+            waiting.front().is_some_and(|request| request.work.class() == Class::Large);
         // Large and other groups alternate, so that neither kind starves.
         self.was_large = has_large && (!self.was_large || (!has_small && is_first_large));
         self.shared_groups = self.shared_groups.saturating_sub(1);
@@ -189,7 +190,7 @@ mod tests {
                 group.push(name.into());
                 cost = [(b'L', 1 << 20), (b'b', QUANTUM_MIN / 2)]
                     .into_iter()
-                    .find_map(|(it, cost)| (it == name).then_some(cost))
+                    .find_map(|(letter, cost)| (letter == name).then_some(cost))
                     .unwrap_or(1);
             }
             choice.finish();

@@ -122,14 +122,15 @@ mod tests {
 
     fn stored(committer: &Committer) -> Vec<u8> {
         (0..9)
-            .filter(|it| committer.engine.get(Family::Rows, &key(*it)).unwrap().is_some())
+            .filter(|number| committer.engine.get(Family::Rows, &key(*number)).unwrap().is_some())
             .collect()
     }
 
     #[test]
     fn a_purge_reaches_the_cache_and_the_marks_and_is_one_change_in_the_journal() {
         let (mut committer, purge) = filled();
-        let mark = |it: &Committer| it.marks().total(TABLE, &(Token::MIN..=Token::MAX));
+        let mark =
+            |committer: &Committer| committer.marks().total(TABLE, &(Token::MIN..=Token::MAX));
         let before = mark(&committer);
         let (end, _) = committer.shared.journal.take();
         committer.run_group([purge]).unwrap();
@@ -139,7 +140,9 @@ mod tests {
 
     #[test]
     fn a_write_into_the_span_survives_in_an_earlier_group_and_in_the_same() {
-        for (number, order) in [3, 4].into_iter().flat_map(|it| [(it, 0), (it, 1), (it, 2)]) {
+        for (number, order) in
+            [3, 4].into_iter().flat_map(|number| [(number, 0), (number, 1), (number, 2)])
+        {
             let (mut committer, purge) = filled();
             let put = Job::new(put_row(key(number), "live")).0;
             let groups = match order {

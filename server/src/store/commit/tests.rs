@@ -508,5 +508,5 @@ proptest! {
 fn rows_of_the_pending_batch_are_not_absent() {
     let (jobs, answers) = jobs([[3, 4], [4, 5], [2, 3], [6, 7]].map(Op::Append));
     committer(&MemoryDisk::new(), Faults::NONE).run_group(jobs).unwrap();
-    assert_eq!(answers.map(|it| it.into_ready().unwrap()), [1, 0, 0, 1]);
+    assert_eq!(answers.map(|answer| answer.into_ready().unwrap()), [1, 0, 0, 1]);
 }

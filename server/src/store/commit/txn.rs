@@ -102,7 +102,7 @@ impl WriteTxn<'_> {
     pub fn is_unwritten_since(&self, key: &[u8], finished: u64) -> bool {
         let cache = self.shared.cache.as_ref();
         self.batch.get(Family::Rows, key).is_none()
-            && cache.is_some_and(|it| it.write_tracker().is_key_unwritten(key, finished))
+            && cache.is_some_and(|cache| cache.write_tracker().is_key_unwritten(key, finished))
     }
 
     /// Sets the value of `key`.
@@ -120,7 +120,7 @@ impl WriteTxn<'_> {
         self.record_operand(family, &key, &operand);
         // With the cached row as its base, the batch stores a whole value, which later reads need
         // not merge.
-        if let Some(known) = self.shared.cache.as_ref().and_then(|it| it.known(family, &key))
+        if let Some(known) = self.shared.cache.as_ref().and_then(|cache| cache.known(family, &key))
             && self.batch.get(family, &key).is_none()
         {
             match known {

@@ -83,7 +83,8 @@ impl<'a, G: Fn(&[u8]) -> Result<Option<Bytes>, EngineError>> RowCheck<'a, G> {
             return None;
         }
         // A row can grow or shrink across the limit on its entries without being written whole.
-        let is_for_any_term = |key: &Bytes| Entry::read(key).is_some_and(|it| it.is_for_any_term());
+        let is_for_any_term =
+            |key: &Bytes| Entry::read(key).is_some_and(|entry| entry.is_for_any_term());
         let changes_form = entry.is_for_any_term() || needed.first().is_some_and(is_for_any_term);
         Some(if changes_form { needed.clone() } else { Vec::new() })
     }

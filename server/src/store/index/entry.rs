@@ -85,7 +85,8 @@ pub fn view_and_row_key(table_epoch: TableEpoch, key: &[u8]) -> Option<(Bytes, B
 
 fn key_in(bucket: u8, index: IndexId, term: Option<&[u8]>, row: &[u8]) -> Bytes {
     let tail = row.get(TABLE_EPOCH_LEN..).unwrap_or_default();
-    let mut key = Vec::with_capacity(HEAD_LEN + 8 + term.map_or(0, |it| 2 * it.len()) + tail.len());
+    let mut key =
+        Vec::with_capacity(HEAD_LEN + 8 + term.map_or(0, |term| 2 * term.len()) + tail.len());
     key.put_slice(&PREFIX);
     key.put_u32(index.0);
     key.put_u8(bucket);
@@ -136,8 +137,8 @@ pub fn stored_ranges(terms: &[TermRange]) -> Vec<(Vec<u8>, Vec<u8>)> {
         put_term(Some(term), &mut stored);
         stored
     };
-    let of_terms = terms.iter().map(|it| {
-        (stored(&it.start), it.end.as_deref().map_or_else(|| vec![ONE_TERM + 1], stored))
+    let of_terms = terms.iter().map(|range| {
+        (stored(&range.start), range.end.as_deref().map_or_else(|| vec![ONE_TERM + 1], stored))
     });
     [(vec![ANY_TERM], vec![ONE_TERM])].into_iter().chain(of_terms).collect()
 }

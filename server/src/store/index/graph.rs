@@ -86,7 +86,10 @@ impl VectorGraph {
             keys: BTreeSet::new(),
             projections: BTreeSet::new(),
             // These sines have no rational relation, so vectors of small integers do not collide.
-            direction: (1..=u32::MAX).take(dimensions).map(|it| f64::from(it).sin()).collect(),
+            direction: (1..=u32::MAX)
+                .take(dimensions)
+                .map(|number| f64::from(number).sin())
+                .collect(),
             next_label: 0,
             slots: 0,
             key_bytes: 0,
@@ -212,7 +215,10 @@ impl VectorGraph {
 
     /// Returns the bits of a vector's projection. Close floats of one sign have close bits.
     fn project(&self, vector: &[f32]) -> u64 {
-        let terms = vector.iter().zip(&self.direction).map(|(it, weight)| f64::from(*it) * weight);
+        let terms = vector
+            .iter()
+            .zip(&self.direction)
+            .map(|(element, weight)| f64::from(*element) * weight);
         // A sum that starts at +0.0 is never -0.0.
         terms.fold(0.0_f64, |sum, term| sum + term).to_bits()
     }

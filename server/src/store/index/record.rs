@@ -60,7 +60,8 @@ pub struct Progress {
 impl IndexSubject {
     /// Returns the indexes and views of a table.
     pub fn all_of(table: &Table) -> impl Iterator<Item = Self> {
-        let views = table.views.iter().map(|it| Self::View(it.id, it.name.clone(), it.key.clone()));
+        let views =
+            table.views.iter().map(|view| Self::View(view.id, view.name.clone(), view.key.clone()));
         table.indexes.iter().cloned().map(Self::Index).chain(views)
     }
 

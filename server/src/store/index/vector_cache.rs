@@ -130,7 +130,7 @@ impl VectorCache {
 
     /// Replaces the vectors of a row. New vectors are unlinked.
     pub fn set(&self, key: &[u8], vectors: &[Vec<f32>]) -> Result<(), GraphError> {
-        let vectors: Vec<_> = vectors.iter().filter_map(|it| self.prepare(it)).collect();
+        let vectors: Vec<_> = vectors.iter().filter_map(|vector| self.prepare(vector)).collect();
         let (added, vectors) = (vectors.len(), vectors.concat());
         let linked = self.graph.read().count(key);
         let is_linked = self.graph.read().has_vectors(key, &vectors);
@@ -149,7 +149,11 @@ impl VectorCache {
 
     /// Moves one unlinked row into the graph. Returns whether there was one.
     pub fn link_row(&self) -> Result<bool, GraphError> {
-        let first = self.unlinked.read().first_key_value().map(|it| (it.0.clone(), it.1.clone()));
+        let first = self
+            .unlinked
+            .read()
+            .first_key_value()
+            .map(|(key, vectors)| (key.clone(), vectors.clone()));
         let Some((key, vectors)) = first else { return Ok(false) };
         self.set_linked(key.clone(), &vectors)?;
         self.set_unlinked(&key, Vec::new());
@@ -168,7 +172,8 @@ impl VectorCache {
             let unlinked = self.unlinked.read();
             let mut rows = unlinked.range(start..);
             for (key, vectors) in rows.by_ref().take(LOCKED_ROWS_MAX) {
-                let scores = vectors.chunks(self.dimensions).map(|it| similarity.score(&query, it));
+                let scores =
+                    vectors.chunks(self.dimensions).map(|vector| similarity.score(&query, vector));
                 scores.flatten().for_each(|score| visit(score, key));
             }
             next = rows.next().map(|(key, _)| key.clone());
@@ -192,7 +197,7 @@ impl VectorCache {
             0 => self.unlinked.write().remove(key),
             _ => self.unlinked.write().insert(Bytes::copy_from_slice(key), vectors.into()),
         };
-        let removed = replaced.map_or(0, |it| it.len() / self.dimensions);
+        let removed = replaced.map_or(0, |elements| elements.len() / self.dimensions);
         let each_bytes = key.len() + vector_bytes(self.dimensions);
         self.unlinked_bytes.fetch_add(added * each_bytes, Ordering::Relaxed);
         self.unlinked_bytes.fetch_sub(removed * each_bytes, Ordering::Relaxed);
@@ -209,10 +214,10 @@ impl VectorCache {
     /// Returns the vector as the cache stores it, or `None` if it has no score. For the cosine, it
     /// is scaled to the length 1, so that the cosine is a dot product.
     fn prepare(&self, vector: &[f32]) -> Option<Vec<f32>> {
-        let length = vector.iter().map(|it| f64::from(*it).powi(2)).sum::<f64>().sqrt();
+        let length = vector.iter().map(|element| f64::from(*element).powi(2)).sum::<f64>().sqrt();
         let divisor = if self.similarity == Similarity::Cosine { length } else { 1.0 };
         #[expect(clippy::cast_possible_truncation, reason = "the quotient is at most the element")]
-        let scaled = vector.iter().map(|it| (f64::from(*it) / divisor) as f32);
+        let scaled = vector.iter().map(|element| (f64::from(*element) / divisor) as f32);
         (length.is_finite() && divisor > 0.0).then(|| scaled.collect())
     }
 }

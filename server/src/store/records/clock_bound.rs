@@ -110,7 +110,7 @@ impl Mutation for RenewBound {
         let read = |key: &str| txn.get(Family::Local, key.as_bytes()).ok();
         // Without a record of its own, the announced bound is the one that is replaced here.
         let announced = read(ANNOUNCED)?.or(read(KEY)?);
-        let mut announced_us = announced.and_then(|it| decode(&it)).unwrap_or(i64::MIN);
+        let mut announced_us = announced.and_then(|bytes| decode(&bytes)).unwrap_or(i64::MIN);
         if txn.is_confirmed() {
             announced_us = announced_us.max(self.bound_us);
         }
@@ -118,7 +118,7 @@ impl Mutation for RenewBound {
         txn.put(Family::Local, KEY, encode(self.bound_us));
         for (store, bound_us) in self.others {
             let key = peer_key(store);
-            let kept = txn.get(Family::Local, &key).ok().flatten().and_then(|it| decode(&it));
+            let kept = txn.get(Family::Local, &key).ok().flatten().and_then(|bytes| decode(&bytes));
             if kept.is_none_or(|kept| bound_us.saturating_sub(kept) >= PEER_STEP_US) {
                 txn.put(Family::Local, key, encode(bound_us));
             }

@@ -65,7 +65,7 @@ fn hull(ranges: &[KeyRange]) -> KeyRange {
 }
 
 fn encode(ranges: &[KeyRange]) -> Bytes {
-    let bounds: Vec<_> = ranges.iter().map(|it| (it.start(), it.end())).collect();
+    let bounds: Vec<_> = ranges.iter().map(|range| (range.start(), range.end())).collect();
     postcard::to_extend(&bounds, vec![VERSION]).expect("encoding to memory cannot fail").into()
 }
 

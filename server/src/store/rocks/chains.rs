@@ -63,8 +63,9 @@ impl Chains {
     pub(super) fn note_batch(&self, merges: usize) {
         if self.merges.fetch_add(merges, Relaxed) + merges > MERGES_KEPT {
             self.merges.store(0, Relaxed);
-            let counts = self.chains.iter().flat_map(|it| [&it.length, &it.extra, &it.put_off]);
-            counts.for_each(|it| it.store(0, Relaxed));
+            let counts =
+                self.chains.iter().flat_map(|chain| [&chain.length, &chain.extra, &chain.put_off]);
+            counts.for_each(|count| count.store(0, Relaxed));
         }
     }
 

@@ -50,7 +50,8 @@ impl RocksEngine {
 
     pub(super) fn create_checkpoint(&self, folder: &Path) -> Result<(), EngineError> {
         let _turn = self.checkpoint_or_ingestion.write();
-        let copied = Checkpoint::new(&self.db).and_then(|it| it.create_checkpoint(folder));
+        let copied =
+            Checkpoint::new(&self.db).and_then(|checkpoint| checkpoint.create_checkpoint(folder));
         copied.map_err(|error| match error.kind() {
             rocksdb::ErrorKind::ShutdownInProgress => EngineError::Closed,
             // An unwritable target directory does not mean that the store is corrupt.

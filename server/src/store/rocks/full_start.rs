@@ -24,7 +24,8 @@ pub(super) struct StartRecords(AtomicUsize);
 impl StartRecords {
     /// Whether a batch may be written below the floor. If so, it is counted.
     pub(super) fn admit(&self, batch: &Batch) -> bool {
-        let add = |used: usize| Some(used + batch.bytes()).filter(|it| *it <= RECORD_BYTES_MAX);
+        let add =
+            |used: usize| Some(used + batch.bytes()).filter(|total| *total <= RECORD_BYTES_MAX);
         batch.removed().next().is_none()
             && batch.iter().all(|(family, ..)| matches!(family, Family::Local | Family::Register))
             && self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).is_ok()
@@ -54,7 +55,7 @@ fn open_logs(path: &Path) -> io::Result<(Vec<File>, u64)> {
     let mut bytes = 0;
     for entry in fs::read_dir(path)? {
         let path = entry?.path();
-        if path.extension().is_some_and(|it| it == "log") {
+        if path.extension().is_some_and(|extension| extension == "log") {
             bytes += path.metadata()?.len();
             logs.push(File::open(path)?);
         }

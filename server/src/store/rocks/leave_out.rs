@@ -108,7 +108,7 @@ fn adopt_if_ingested(
     let first_row = || db.iterator_cf(family, IteratorMode::Start).next().transpose();
     match db.ingest_external_file_cf(family, vec![table]).and_then(|()| first_row()) {
         Err(error) if is_of_system(error.as_ref()) => return Err(read_error(error)),
-        first if !first.as_ref().is_ok_and(|it| it.as_ref().is_some_and(is_row)) => return Ok(()),
+        first if !first.as_ref().is_ok_and(|row| row.as_ref().is_some_and(is_row)) => return Ok(()),
         _ => {}
     }
     let mut how = CompactOptions::default();

@@ -102,7 +102,7 @@ mod tests {
             (0..20_000).filter(is_padded).collect::<Vec<_>>()
         };
         let (one, other) = (padded_writes(), padded_writes());
-        let shared = one.iter().filter(|it| other.contains(it)).count();
+        let shared = one.iter().filter(|write| other.contains(write)).count();
         assert!(shared < one.len() / 2, "{one:?} {other:?}");
     }
 
@@ -115,6 +115,6 @@ mod tests {
         padding.append_zeros(folder.path(), 1).unwrap();
         let new = File::create(folder.path().join("10.log")).unwrap();
         padding.append_zeros(folder.path(), 2).unwrap();
-        assert_eq!([old, new].map(|it| it.metadata().unwrap().len()), [1, 2]);
+        assert_eq!([old, new].map(|file| file.metadata().unwrap().len()), [1, 2]);
     }
 }

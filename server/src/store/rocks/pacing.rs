@@ -62,7 +62,10 @@ mod tests {
     fn a_stop_ends_the_calls_that_wait_for_a_compaction_and_loses_no_row() {
         let (folder, engine) = open_rocks();
         let commit = |value: &'static str| {
-            engine.commit(&batch_of(|it| it.put(Family::Rows, "key", value)), Durability::Synced)
+            engine.commit(
+                &batch_of(|batch| batch.put(Family::Rows, "key", value)),
+                Durability::Synced,
+            )
         };
         commit("flushed").and_then(|()| engine.flush()).unwrap();
         commit("logged").unwrap();

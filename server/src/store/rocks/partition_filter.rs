@@ -114,7 +114,7 @@ mod tests {
         for step in 0..300 {
             let (chosen, mut batch) = (partition(random.random_range(0..12)), Batch::default());
             let row = CLUSTERINGS.get(random.random_range(0..=CLUSTERINGS.len()));
-            let key: Bytes = row.map_or_else(|| chosen.static_row(), |it| chosen.row(it)).into();
+            let key: Bytes = row.map_or_else(|| chosen.static_row(), |row| chosen.row(row)).into();
             match random.random_range(0..12) {
                 0 => {
                     let end = partition(random.random_range(0..12)).range().end().cloned();
@@ -139,12 +139,12 @@ mod tests {
             if step % 5 == 0 {
                 engine.flush().unwrap();
             }
-            let of_partition = |it: PartitionPrefix| {
+            let of_partition = |prefix: PartitionPrefix| {
                 let (low, high) = (Bound::Excluded(CLUSTERINGS[1]), Bound::Excluded(&[0xFF][..]));
                 let slices = [(low, high), (low, Bound::Unbounded), (Bound::Unbounded, high)];
-                let slices = slices.map(|(from, to)| it.range_of_clustering(from, to));
-                let rest = KeyRange::from(it.as_bytes().clone());
-                [it.range(), it.range_with_static(), rest].into_iter().chain(slices)
+                let slices = slices.map(|(from, to)| prefix.range_of_clustering(from, to));
+                let rest = KeyRange::from(prefix.as_bytes().clone());
+                [prefix.range(), prefix.range_with_static(), rest].into_iter().chain(slices)
             };
             for range in (0..12).map(partition).flat_map(of_partition) {
                 let mut wanted: Vec<_> =

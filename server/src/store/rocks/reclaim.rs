@@ -177,8 +177,9 @@ impl RocksEngine {
             return Ok(start.map(|start| (start.clone(), start)));
         }
         let upper = tables.into_iter().filter(|table| table.level > 0 && table.level < lowest);
-        let next =
-            upper.filter_map(keys).filter(|(start, _)| behind.is_none_or(|it| **start > *it));
+        let next = upper
+            .filter_map(keys)
+            .filter(|(start, _)| behind.is_none_or(|behind| **start > *behind));
         Ok(next.min())
     }
 }

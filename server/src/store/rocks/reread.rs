@@ -31,7 +31,8 @@ impl RocksEngine {
     ) -> Result<(), EngineError> {
         // Flush first, because opening the second instance replays the WAL.
         self.flush()?;
-        headers::repair_open(&self.path, || self.pause_commits()).map_err(|it| self.noted(it))?;
+        headers::repair_open(&self.path, || self.pause_commits())
+            .map_err(|error| self.noted(error))?;
         let (mut place, mut tries) = (from.to_vec(), 0);
         loop {
             let before = place.clone();
@@ -97,7 +98,9 @@ fn read_on(
     place: &mut Vec<u8>,
     rest: &mut dyn FnMut(&[u8]),
 ) -> Result<(), rocksdb::Error> {
-    for (index, family) in (0..).zip(Family::ALL).skip(place.first().map_or(0, |it| (*it).into())) {
+    for (index, family) in
+        (0..).zip(Family::ALL).skip(place.first().map_or(0, |byte| (*byte).into()))
+    {
         let family = db.cf_handle(family.name()).expect("it was opened with the database");
         let mut options = ReadOptions::default();
         options.fill_cache(false);
@@ -145,8 +148,8 @@ mod tests {
             *metadata.level() == Level::ERROR
         }
         fn event(&self, event: &Event<'_>) {
-            event.record(&mut |_: &Field, it: &dyn std::fmt::Debug| {
-                self.0.lock().push(format!("{it:?}"));
+            event.record(&mut |_: &Field, value: &dyn std::fmt::Debug| {
+                self.0.lock().push(format!("{value:?}"));
             });
         }
         fn new_span(&self, _: &Attributes<'_>) -> Id {
@@ -171,7 +174,7 @@ mod tests {
             let seen = view.path().join(file.file_name().unwrap());
             if is_manifest(&file) {
                 fs::copy(file, seen).unwrap();
-            } else if file.extension().is_none_or(|it| it != "log") {
+            } else if file.extension().is_none_or(|extension| extension != "log") {
                 std::os::unix::fs::symlink(file, seen).unwrap();
             }
         }

@@ -63,7 +63,8 @@ impl FreeSpaceCheck {
 /// names the failed operation and then the file.
 pub(super) fn is_out_of_room(reason: &str) -> bool {
     let has_synced = ["While fdatasync", "While fsync", "While sync_file_range"];
-    reason.contains("No space left on device") && !has_synced.iter().any(|it| reason.contains(it))
+    reason.contains("No space left on device")
+        && !has_synced.iter().any(|call| reason.contains(call))
 }
 
 /// Returns the free space on the disk.

@@ -132,7 +132,8 @@ fn find_gaps(files: &[PathBuf]) -> Result<Vec<(&Path, Gaps)>, EngineError> {
             continue;
         }
         let lost_bytes: u64 = gaps.iter().map(|gap| gap.end - gap.start).sum();
-        lost_files += usize::from(file.metadata().is_ok_and(|it| it.len() == lost_bytes));
+        lost_files +=
+            usize::from(file.metadata().is_ok_and(|metadata| metadata.len() == lost_bytes));
         if lost_files > 1 {
             let doing = format!("no part of several files can be read, such as {}", file.display());
             return Err(EngineError::io(&Errno::IO.into(), &doing));
@@ -153,7 +154,7 @@ fn replace_file(rows: &Path, file: &Path, known: &Gaps, copy: &Path) -> Result<(
     }
     // A gap may shrink. If one is new or has grown, the disk may be failing as a whole.
     let was_bad =
-        |gap: &Range<u64>| known.iter().any(|it| it.start <= gap.start && gap.end <= it.end);
+        |gap: &Range<u64>| known.iter().any(|old| old.start <= gap.start && gap.end <= old.end);
     if !gaps.iter().all(was_bad) {
         return Err(failed(Errno::IO.into()));
     }

@@ -85,7 +85,7 @@ mod tests {
         let engine = open();
         engine.compact(&engine.fragmented_ranges().unwrap()[0]);
         let tables = engine.db.live_files().unwrap();
-        assert_eq!(tables.iter().filter(|it| it.column_family_name == "rows").count(), 1);
+        assert_eq!(tables.iter().filter(|table| table.column_family_name == "rows").count(), 1);
         assert_eq!(engine.fragmented_ranges().unwrap(), []);
         let rows = engine.rows(Family::Rows, &KeyRange::all(), Order::Forward, 99).unwrap();
         assert_eq!(rows.len(), 20);

@@ -50,7 +50,8 @@ mod tests {
     fn store_with_table(folder: &Path) -> RocksEngine {
         let options = RocksOptions { cache_bytes: 1, ..RocksOptions::default() };
         let engine = RocksEngine::open(folder, options).unwrap();
-        let keys = (0..PARTITIONS).flat_map(|it| CLUSTERINGS.map(|row| partition(it).row(&row)));
+        let keys =
+            (0..PARTITIONS).flat_map(|number| CLUSTERINGS.map(|row| partition(number).row(&row)));
         let keys: Vec<Bytes> = keys.map(Into::into).collect();
         let mut rows = keys.iter().map(|key| (&key[..], &[7; 200][..]));
         let file = engine.write_sorted(Family::Rows, TABLE.range(), &mut rows).unwrap();
@@ -89,7 +90,7 @@ mod tests {
             let after = partition.range_of_clustering(border, Bound::Unbounded);
             let ranges = [partition.range(), before, after];
             for order in [Order::Forward, Order::Reverse] {
-                assert_eq!(ranges.each_ref().map(|it| count(&engine, it, order)), [3, 1, 2]);
+                assert_eq!(ranges.each_ref().map(|range| count(&engine, range, order)), [3, 1, 2]);
             }
         }
     }
@@ -100,7 +101,8 @@ mod tests {
         let engine = store_with_table(folder.path());
         let name = rocksdb::properties::AGGREGATED_TABLE_PROPERTIES;
         let text = engine.db.property_value_cf(engine.family(Family::Rows), name).unwrap().unwrap();
-        let data_bytes = text.split("; ").find_map(|it| it.strip_prefix("data block size="));
+        let data_bytes =
+            text.split("; ").find_map(|property| property.strip_prefix("data block size="));
         // The filter follows the data blocks.
         let in_filter = data_bytes.unwrap().parse::<u64>().unwrap() + 100;
         let table = engine.db.live_files().unwrap().remove(0).name;

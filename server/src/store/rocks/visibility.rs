@@ -98,7 +98,8 @@ impl Visibility {
     /// Waits for the next snapshot, if any write does.
     fn wait_for_round<'a>(&self, mut writers: MutexGuard<'a, Writers>) -> MutexGuard<'a, Writers> {
         let round = writers.round;
-        self.has_published.wait_while(&mut writers, |it| it.is_awaited && it.round == round);
+        self.has_published
+            .wait_while(&mut writers, |writers| writers.is_awaited && writers.round == round);
         writers
     }
 }
@@ -206,7 +207,7 @@ mod tests {
         let batch = batch_of(|batch| batch.put(Family::Rows, "key", "row"));
         engine.commit(&batch, Durability::Unsynced).unwrap();
         engine.flush().unwrap();
-        let tables = || engine.db.live_files().unwrap().into_iter().map(|it| it.name);
+        let tables = || engine.db.live_files().unwrap().into_iter().map(|table| table.name);
         let before = tables();
         engine.commit(&batch, Durability::Unsynced).unwrap();
         engine.db.wait_for_compact(&rocksdb::WaitForCompactOptions::default()).unwrap();

@@ -168,7 +168,9 @@ impl RocksEngine {
                     }
                     StoreOp::Merge(operand) => out.merge_cf(family, key, operand),
                     StoreOp::Delete
-                        if batch.emptied().any(|it| it.0 == of && it.1.contains(key)) => {}
+                        if batch
+                            .emptied()
+                            .any(|(emptied, range)| emptied == of && range.contains(key)) => {}
                     StoreOp::Delete => out.delete_cf(family, key),
                 }
             }

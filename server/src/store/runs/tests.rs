@@ -28,7 +28,7 @@ impl Started {
     fn write(&self, durability: Durability) -> PlaceReport {
         let current = records::encode(&*self.runs.current.lock());
         self.engine
-            .commit(&batch_of(|it| it.put(Family::Local, CURRENT, current)), durability)
+            .commit(&batch_of(|batch| batch.put(Family::Local, CURRENT, current)), durability)
             .unwrap();
         self.runs.note_stored(self.runs.current.lock().time_us);
         self.runs.report(self.engine.as_ref())
@@ -47,7 +47,10 @@ fn a_copy_lacks_exactly_the_later_places_however_much_it_writes() {
     let next_run = Started::on(&disk, 2).save_at(3);
     for id in 3..20 {
         let restored = Started::on(&copy, id);
-        assert_eq!([before, after, next_run].map(|it| restored.lacks(it)), [false, true, true]);
+        assert_eq!(
+            [before, after, next_run].map(|place| restored.lacks(place)),
+            [false, true, true]
+        );
     }
 }
 
@@ -79,7 +82,7 @@ fn the_age_of_a_copy_outlasts_later_starts_and_clocks_that_go_back() {
         let restored = Started::on(&copy, id);
         restored.save_at(2_000);
         assert_eq!(
-            [same_run, next_run].map(|it| restored.runs.gap_before(&it).as_secs()),
+            [same_run, next_run].map(|lost| restored.runs.gap_before(&lost).as_secs()),
             [50, 70]
         );
     }

@@ -123,7 +123,8 @@ impl<'a> SalvageCopier<'a> {
                 }
             }
         });
-        if let Some(failure) = failure.or(read.clone().err().filter(|it| !it.is_of_content())) {
+        if let Some(failure) = failure.or(read.clone().err().filter(|error| !error.is_of_content()))
+        {
             return Err(failure);
         }
         Ok(read.err().map(|_| match (last, order) {

@@ -36,7 +36,8 @@ const INGESTIONS: &[u8] = b"ingestions";
 /// Runs all seeds, each on a new lab.
 #[expect(clippy::disallowed_methods, reason = "long runs are configured by the environment")]
 pub(in crate::store) fn check_seeds<L: Lab>(new_lab: impl Fn() -> L) {
-    let setting = |name, default| env::var(name).map_or(default, |it| it.parse::<u64>().unwrap());
+    let setting =
+        |name, default| env::var(name).map_or(default, |text| text.parse::<u64>().unwrap());
     let first = setting("ENGINE_SEED", 1);
     for seed in first..first + setting("ENGINE_SEEDS", 4) {
         eprintln!("ENGINE_SEED={seed}");
@@ -48,7 +49,7 @@ pub(in crate::store) fn check_seeds<L: Lab>(new_lab: impl Fn() -> L) {
         }
         let mut steps = Step::ALL.repeat(ROUNDS);
         steps.shuffle(&mut model.random);
-        for (number, step) in steps.into_iter().flat_map(|it| [it, Step::Commit]).enumerate() {
+        for (number, step) in steps.into_iter().flat_map(|step| [step, Step::Commit]).enumerate() {
             model.run(step, &mut lab);
             model.check(lab.engine(), &format!("step {number} ({step:?})"));
         }
@@ -125,7 +126,7 @@ impl Model {
                 maintenance.compact_emptied(self.family(), &self.range(None)).unwrap();
             }
             Step::Checkpoint => {
-                let is_equal = lab.checkpoint().is_none_or(|it| it == self.content);
+                let is_equal = lab.checkpoint().is_none_or(|copy| copy == self.content);
                 assert!(is_equal, "the checkpoint differs from the model");
             }
             Step::Reopen => lab.reopen(),

@@ -39,12 +39,12 @@ pub(super) fn put(
 /// Deletes the record, and returns it if it is valid for `store`.
 pub(super) fn take(engine: &dyn Engine, store: StoreId) -> Result<Option<StopRecord>, EngineError> {
     let get = |key: &str| engine.get(Family::Local, key.as_bytes());
-    let (stored, is_valid) = (get(KEY)?, get(IN_USE)?.is_some_and(|it| it == in_use(store)));
+    let (stored, is_valid) = (get(KEY)?, get(IN_USE)?.is_some_and(|value| value == in_use(store)));
     let mut batch = Batch::default();
     batch.delete(Family::Local, KEY);
     batch.put(Family::Local, IN_USE, in_use(store));
     engine.commit(&batch, Durability::Synced)?;
-    Ok(stored.filter(|_| is_valid).and_then(|it| postcard::from_bytes(&it).ok()))
+    Ok(stored.filter(|_| is_valid).and_then(|bytes| postcard::from_bytes(&bytes).ok()))
 }
 
 fn in_use(store: StoreId) -> Vec<u8> {

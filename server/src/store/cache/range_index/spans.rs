@@ -117,15 +117,18 @@ impl<const ROWS_MAX: usize> Spans<ROWS_MAX> {
         }
         let mut span = Span { end, rows, since };
         let before = self.last_before(&start);
-        let before =
-            before.filter(|(_, it)| it.end == start && it.rows.count + rows.count <= ROWS_MAX);
+        let before = before
+            .filter(|(_, span)| span.end == start && span.rows.count + rows.count <= ROWS_MAX);
         if let Some(first) = before.map(|(first, _)| first.clone())
             && let Some(before) = self.remove(&first)
         {
             span.rows.add(before.rows);
             (start, span.since) = (first, since.max(before.since));
         }
-        if self.spans.get(&span.end).is_some_and(|it| span.rows.count + it.rows.count <= ROWS_MAX)
+        if self
+            .spans
+            .get(&span.end)
+            .is_some_and(|next| span.rows.count + next.rows.count <= ROWS_MAX)
             && let Some(after) = self.remove(&span.end)
         {
             span.rows.add(after.rows);

@@ -40,7 +40,7 @@ fn a_partition_that_is_loaded_during_a_commit_is_used_only_after_it() {
     let (engine, index) = (engine(0), RangeIndex::new(1 << 20, Faults::NONE));
     merge(&engine, "p", deleted(5));
     let batch = batch_of(|batch| batch.merge(Family::Rows, "p", deleted(7)));
-    let deletion = || index.deletion_at(&engine, b"p", b"c").map(|it| it.timestamp);
+    let deletion = || index.deletion_at(&engine, b"p", b"c").map(|deletion| deletion.timestamp);
     let commit = || {
         index.load(&engine, b"p");
         engine.commit(&batch, Durability::Synced)?;

@@ -29,7 +29,8 @@ fn link(cache: &VectorCache, number: usize, vectors: &[Vec<f32>]) {
 }
 
 fn numbers(cache: &VectorCache, query: &[f32], count: usize) -> Vec<usize> {
-    let mut numbers: Vec<_> = search(cache, query, count).iter().map(|it| it.1).collect();
+    let mut numbers: Vec<_> =
+        search(cache, query, count).iter().map(|(_, number)| number).collect();
     numbers.sort_unstable();
     numbers
 }
@@ -37,7 +38,7 @@ fn numbers(cache: &VectorCache, query: &[f32], count: usize) -> Vec<usize> {
 /// Returns `vector` in another length.
 fn scaled(vector: &[f32], random: &Random) -> Vec<f32> {
     let factor = f32::from(u16::try_from(1 + random.below(60_000)).unwrap()) / 777.0;
-    vector.iter().map(|it| it * factor).collect()
+    vector.iter().map(|element| element * factor).collect()
 }
 
 #[test]
@@ -60,16 +61,20 @@ fn a_search_scores_all_current_vectors_and_no_others_once_they_are_linked() {
         assert!(cache.unlinked_rows() > LOCKED_ROWS_MAX);
         let (query, count) = (vector(&random), rows.iter().flatten().count());
         let found = search(&cache, &query, 3 * count);
-        for (number, vector) in rows.iter().enumerate().flat_map(|(at, it)| repeat(at).zip(it)) {
+        for (number, vector) in rows.iter().enumerate().flat_map(|(at, row)| repeat(at).zip(row)) {
             let exact = similarity.score(&query, vector).unwrap();
-            assert!(found.iter().any(|it| it.1 == number && (it.0 - exact).abs() < 1e-5));
+            assert!(found.iter().any(|hit| hit.1 == number && (hit.0 - exact).abs() < 1e-5));
         }
         while cache.link_row().unwrap() {}
         let found = search(&cache, &query, 2 * count);
         assert_eq!((found.len(), cache.vectors()), (count, count));
         for (score, number) in found {
-            let mut exact = rows[number].iter().filter_map(|it| similarity.score(&query, it));
-            assert!(exact.any(|it| (score - it).abs() < 1e-5), "{similarity:?}: row {number}");
+            let mut exact =
+                rows[number].iter().filter_map(|vector| similarity.score(&query, vector));
+            assert!(
+                exact.any(|exact| (score - exact).abs() < 1e-5),
+                "{similarity:?}: row {number}"
+            );
         }
 
         cache.note_removal(&KeyRange::all());
@@ -106,8 +111,8 @@ fn a_large_graph_finds_nearly_all_neighbours_also_after_every_vector_was_replace
             let score = |vector: &Vec<f32>| Similarity::Cosine.score(&query, vector).unwrap();
             let mut exact: Vec<_> = vectors.iter().map(score).zip(0_usize..).collect();
             exact.sort_unstable_by(|one, other| other.0.total_cmp(&one.0));
-            let is_exact = |number| exact[..10].iter().any(|it| it.1 == number);
-            hits += search(&cache, &query, 10).iter().filter(|it| is_exact(it.1)).count();
+            let is_exact = |number| exact[..10].iter().any(|hit| hit.1 == number);
+            hits += search(&cache, &query, 10).iter().filter(|hit| is_exact(hit.1)).count();
         }
         assert!(hits >= 190, "{hits} of 200 neighbours were found in round {round}");
     }
@@ -134,14 +139,15 @@ fn copies_of_one_vector_do_not_hide_the_other_rows() {
         link(&cache, number, std::slice::from_ref(vector));
     }
     let others = (0..vectors.len()).filter(|number| !is_copy(*number));
-    let lost: Vec<_> = others.filter(|it| numbers(&cache, &vectors[*it], 1) != [*it]).collect();
+    let lost: Vec<_> =
+        others.filter(|number| numbers(&cache, &vectors[*number], 1) != [*number]).collect();
     assert!(lost.is_empty(), "these rows are not found by their own vectors: {lost:?}");
     let mut hits = 0;
     for query in (0..100).map(|_| embed()) {
         let score = |vector: &Vec<f32>| Similarity::Cosine.score(&query, vector).unwrap();
         let mut exact: Vec<_> = vectors.iter().map(score).collect();
         exact.sort_unstable_by(|one, other| other.total_cmp(one));
-        hits += search(&cache, &query, 10).iter().filter(|it| it.0 >= exact[9] - 1e-6).count();
+        hits += search(&cache, &query, 10).iter().filter(|hit| hit.0 >= exact[9] - 1e-6).count();
     }
     assert!(hits >= 990, "{hits} of 1000 neighbours were found");
     assert_eq!(numbers(&cache, &copy, 1_000), (0..10_000).step_by(10).collect::<Vec<_>>());
@@ -182,14 +188,18 @@ fn rows_join_and_leave_shared_nodes() {
         // Like siblings, the vectors of one row may be equal too.
         let point = |_| u8::try_from(random.below(6)).unwrap();
         let points: Vec<_> = (0..random.below(3)).map(point).collect();
-        link(&cache, number, &points.iter().map(|it| vec![f32::from(*it)]).collect::<Vec<_>>());
+        link(
+            &cache,
+            number,
+            &points.iter().map(|point| vec![f32::from(*point)]).collect::<Vec<_>>(),
+        );
         rows[number] = points.into_iter().collect();
 
-        let all = rows.iter().enumerate().flat_map(|(at, it)| it.iter().zip(repeat(at)));
+        let all = rows.iter().enumerate().flat_map(|(at, row)| row.iter().zip(repeat(at)));
         let mut nearest: Vec<_> = all.collect();
         nearest.sort_unstable();
         let count = 1 + random.below(15);
-        let mut expected: Vec<_> = nearest.iter().take(count).map(|it| it.1).collect();
+        let mut expected: Vec<_> = nearest.iter().take(count).map(|hit| hit.1).collect();
         expected.sort_unstable();
         assert_eq!(numbers(&cache, &[0.0], count), expected);
     }

@@ -184,7 +184,8 @@ mod tests {
             let reader = CheckpointReader::fetching(&window, Arc::new(fetch)).unwrap();
             for _ in 0..2 {
                 let found = scan(&reader, || {
-                    let present = list(&window).unwrap().iter().filter(|it| is_table(it)).count();
+                    let present =
+                        list(&window).unwrap().iter().filter(|file| is_table(file)).count();
                     assert!(present <= tables.len() / 3, "{present} of {} files", tables.len());
                 });
                 assert!(found == wanted && wanted.len() > 3_000, "seed {seed}");

@@ -107,7 +107,9 @@ fn a_damaged_dictionary_is_found_and_costs_only_its_own_file() {
         let engine = salvage.open().unwrap();
         assert_eq!(engine.maintenance().recovery(), Recovery::Salvaged);
         let suspect = suspect_ranges(&engine).unwrap();
-        for (prefix, number) in (0..ROWS).flat_map(|number| [1, 2, 3].map(|it| (it, number))) {
+        for (prefix, number) in
+            (0..ROWS).flat_map(|number| [1, 2, 3].map(|prefix| (prefix, number)))
+        {
             let key = key(prefix, number);
             let kept = (prefix != 2 || number == 7).then(|| value(number).into());
             assert_eq!(engine.get(Family::Rows, &key), Ok(kept), "{key:?}");
