@@ -200,7 +200,8 @@ mod tests {
         let log = std::fs::OpenOptions::new().write(true).open(logs.last().unwrap()).unwrap();
         log.set_len(log.metadata().unwrap().len() - 20).unwrap();
         let new = open_at(home.path(), 2).unwrap().store_identity();
-        let (reason, retired) = (RenewalReason::LogDamaged, Some(old.store));
+        let reason = RenewalReason::LogDamaged;
+        let retired = Some(old.store);
         assert_eq!((new.host, new.origin), (old.host, Origin::Generated { reason, retired }));
         assert_ne!(new.store, old.store);
         assert_eq!(open_at(home.path(), 3).unwrap().store_identity().origin, Origin::Kept);
@@ -213,7 +214,8 @@ mod tests {
         std::fs::remove_dir_all(home.path().join("rows")).unwrap();
         let new = open_at(home.path(), 2).unwrap().store_identity();
         assert_eq!(new.host, old.host);
-        let (reason, retired) = (RenewalReason::RecordMissing, Some(old.store));
+        let reason = RenewalReason::RecordMissing;
+        let retired = Some(old.store);
         assert_eq!(new.origin, Origin::Generated { reason, retired });
     }
 }

@@ -114,7 +114,8 @@ impl WrittenGarbage {
     /// Returns `None` if the value, of `len` bytes, has no garbage.
     pub fn new(key: &[u8], len: usize, garbage: Option<Garbage>) -> Option<Self> {
         let garbage = garbage?;
-        let (table_epoch, token) = (TableEpoch::of_key(key)?, RowKey::token_of(key)?);
+        let table_epoch = TableEpoch::of_key(key)?;
+        let token = RowKey::token_of(key)?;
         Some(Self { table_epoch, token, garbage, weight: weight_of(len) })
     }
 }
@@ -256,8 +257,8 @@ mod tests {
         outlook.forecast.rows = 9;
         outlook.forecast.add(Garbage::Deleted, 6);
         outlook.forecast.add(Garbage::At(0), 7);
-        let (key, record) =
-            (b"outlook/1\0\0\0\x01\0\0\0\x02\0\x03", [9, 0, 6, 1, 0, 7, 1, 0, 5, 1]);
+        let key = b"outlook/1\0\0\0\x01\0\0\0\x02\0\x03";
+        let record = [9, 0, 6, 1, 0, 7, 1, 0, 5, 1];
         assert_eq!((key_of(place), encode(&outlook)), (key.to_vec(), record.to_vec()));
         let (at, read) = decode(ring, key, &record).unwrap();
         assert_eq!((at, encode(&read)), (place, record.to_vec()));

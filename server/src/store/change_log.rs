@@ -151,7 +151,8 @@ impl LoggedRow<'_> {
     /// Returns the stored value of an entry that follows `start` bytes, and its [`LogHead::end`].
     fn encode(&self, start: u64) -> (Vec<u8>, u64) {
         let len = 2 + 8 + self.origin.map_or(0, |_| 16 + 8) + 4 + self.key.len() + self.value.len();
-        let (mut out, end) = (Vec::with_capacity(len), start + (KEY_BYTES + len) as u64);
+        let mut out = Vec::with_capacity(len);
+        let end = start + (KEY_BYTES + len) as u64;
         out.put_u8(VERSION);
         out.put_u8(
             if self.is_repair { IS_REPAIR } else { 0 } | self.origin.map_or(0, |_| HAS_ORIGIN),
@@ -177,7 +178,8 @@ impl<'a> StoredEntry<'a> {
         let decoded = || {
             let number = u64::from_be_bytes(*key.last_chunk()?);
             let mut rest = value.strip_prefix(&[VERSION])?;
-            let (flags, end) = (rest.try_get_u8().ok()?, rest.try_get_u64().ok()?);
+            let flags = rest.try_get_u8().ok()?;
+            let end = rest.try_get_u64().ok()?;
             let origin = match flags & HAS_ORIGIN {
                 0 => None,
                 _ => Some((StoreId(rest.try_get_u128().ok()?), rest.try_get_u64().ok()?)),
@@ -193,7 +195,8 @@ impl<'a> StoredEntry<'a> {
 
 impl LocalLogs {
     pub(super) fn load(engine: &dyn Engine) -> Result<Self, EngineError> {
-        let (mut heads, range) = (Heads::default(), KeyRange::prefix(HEAD_PREFIX));
+        let mut heads = Heads::default();
+        let range = KeyRange::prefix(HEAD_PREFIX);
         for (key, value) in engine.rows(Family::Local, &range, Order::Forward, usize::MAX)? {
             let (id, head) = LogHead::decode(&key, &value).ok_or_else(unreadable)?;
             heads.last = heads.last.max(head.last);
@@ -287,8 +290,8 @@ impl LocalLogs {
         if pending.logs.is_empty() {
             return;
         }
-        let (Heads { last, logs }, mut committed) =
-            (std::mem::take(pending), self.committed.lock());
+        let Heads { last, logs } = std::mem::take(pending);
+        let mut committed = self.committed.lock();
         committed.last = committed.last.max(last);
         for (id, head) in logs {
             match head {

@@ -269,7 +269,8 @@ mod tests {
     #[test]
     fn other_users_cannot_reach_the_rows() {
         let home = tempfile::tempdir().unwrap();
-        let (data, rows) = (home.path().join("a/data"), home.path().join("a/data/rows"));
+        let data = home.path().join("a/data");
+        let rows = home.path().join("a/data/rows");
         let mode = |path: &Path| fs::metadata(path).unwrap().permissions().mode() & 0o777;
         drop(DataDirectory::lock(&data).unwrap());
         assert_eq!(mode(&data), 0o700);

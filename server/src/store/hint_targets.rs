@@ -107,7 +107,8 @@ impl HintTargets {
             Some(target) => target.recount.get_or_insert_with(new).rest.clone(),
             None => return Ok(false),
         };
-        let (mut found, mut next) = (0, None);
+        let mut found = 0;
+        let mut next = None;
         engine.scan_once(Family::Hints, &rest, Order::Forward, &mut |key, _| {
             found += 1;
             next = (found == PIECE).then(|| rest.after(key));
@@ -131,7 +132,8 @@ impl HintTargets {
 
     /// Finds the hosts, and counts the first hints of each.
     pub(super) fn load(engine: &dyn Engine) -> Result<Self, EngineError> {
-        let (loaded, mut rest) = (Self::default(), Some(KeyRange::all()));
+        let loaded = Self::default();
+        let mut rest = Some(KeyRange::all());
         while let Some(range) = rest.take()
             && let Some((key, _)) = engine.rows(Family::Hints, &range, Order::Forward, 1)?.pop()
         {
@@ -171,7 +173,8 @@ impl HintTargets {
         *batches += 1;
         for (key, change) in batch.keys(Family::Hints).zip(changes) {
             let Some(host) = host_of(key) else { continue };
-            let (target, mut added) = (targets.entry(host).or_default(), -1);
+            let target = targets.entry(host).or_default();
+            let mut added = -1;
             if change != HintChange::Deleted {
                 target.last = LastHint(*batches);
                 added = i64::from(change != HintChange::Replaced);
@@ -219,7 +222,8 @@ mod tests {
 
     #[test]
     fn few_hints_are_counted_without_a_scan_and_a_late_one_keeps_its_host_listed() {
-        let (targets, engine) = (HintTargets::default(), MemoryDisk::new().open());
+        let targets = HintTargets::default();
+        let engine = MemoryDisk::new().open();
         commit(&targets, &engine, 0..10, 0..0);
         let last = targets.last(HOST);
         commit(&targets, &engine, 5..12, 0..3);
@@ -234,7 +238,8 @@ mod tests {
 
     #[test]
     fn a_recount_corrects_an_estimate_while_hints_change_on_both_sides_of_it() {
-        let (targets, engine) = (HintTargets::default(), MemoryDisk::new().open());
+        let targets = HintTargets::default();
+        let engine = MemoryDisk::new().open();
         commit(&targets, &engine, 0..LOOKED_UP_MAX, 0..0);
         commit(&targets, &engine, 0..50, 0..0);
         assert_eq!(targets.pending()[&HOST], LOOKED_UP_MAX + 50);

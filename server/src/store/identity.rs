@@ -353,7 +353,8 @@ impl Identity {
 
     /// Replaces the store id with `fresh`, because a peer has seen a state that the store lacks.
     pub fn renew(&mut self, engine: &dyn Engine, fresh: StoreId) -> Result<(), EngineError> {
-        let (reason, retired) = (RenewalReason::PeerSawMore, Some(self.current.store));
+        let reason = RenewalReason::PeerSawMore;
+        let retired = Some(self.current.store);
         let current = stand(self.current.host, fresh, Origin::Generated { reason, retired });
         self.persist(engine, current, Batch::default())?;
         self.current = current;
@@ -475,7 +476,8 @@ fn read(bytes: Option<&[u8]>) -> RecordState {
     match body.try_get_u32() {
         Ok(FORMAT) if bytes.len() == RECORD_BYTES => {
             let host = HostId(uuid::Uuid::from_u128(body.get_u128()));
-            let (store, counter) = (StoreId(body.get_u128()), body.get_u64());
+            let store = StoreId(body.get_u128());
+            let counter = body.get_u64();
             // Keeps the counter from overflowing.
             if counter > u64::MAX / 2 {
                 return RecordState::Damage;

@@ -145,7 +145,8 @@ impl Indexes {
 
     /// Adds the entries of a batch's rows to that batch.
     pub(super) fn stage(&self, batch: &mut Batch, faults: Faults) {
-        let (mut entries, mut bytes) = (Vec::new(), 0);
+        let mut entries = Vec::new();
+        let mut bytes = 0;
         self.for_each_change(batch, |index, key, change| {
             let value = match change {
                 StoreOp::Put(value) => value,
@@ -292,7 +293,9 @@ impl LocalIndex {
         if self.is_view() {
             return self.add_view_entries(key, value, entries);
         }
-        let (first, mut count, mut bytes) = (entries.len(), 0, 0);
+        let first = entries.len();
+        let mut count = 0;
+        let mut bytes = 0;
         let fits = |count, bytes| count <= ROW_ENTRIES_MAX && bytes <= ROW_ENTRY_BYTES_MAX;
         let read = self.indexer.terms(key, value, &mut |term| {
             (count, bytes) = (count + 1, bytes + key.len() + term.len());

@@ -81,7 +81,8 @@ impl JournalRecords {
         let mut stored = TrustRecord::load(engine)?;
         plant!(faults, NumbersRestart, stored = None);
         let numbers = stored.map_or(0..0, |record| record.numbers);
-        let (mut state, kept) = (State::default(), range_of(&(numbers.start..u64::MAX)));
+        let mut state = State::default();
+        let kept = range_of(&(numbers.start..u64::MAX));
         if let Some((key, value)) = engine.rows(Family::Journal, &kept, Order::Reverse, 1)?.pop() {
             let mut changes = Changes::default();
             changes.extend_from_record(&value);
@@ -90,7 +91,8 @@ impl JournalRecords {
         }
         state.next = state.next.max(numbers.end);
         state.first_offset = state.offset;
-        let (at_start, state) = (numbers.start..state.next, Mutex::new(state));
+        let at_start = numbers.start..state.next;
+        let state = Mutex::new(state);
         Ok(Self { at_start, state, filled: Notify::new(), closed: Notify::new(), faults })
     }
 
@@ -99,7 +101,8 @@ impl JournalRecords {
     pub fn open(&self, changes: &Changes, batch: &mut Batch) -> Option<u64> {
         let record = (!changes.is_empty()).then(|| changes.to_record())?;
         let mut state = self.state.lock();
-        let (number, offset) = (state.next, state.offset);
+        let number = state.next;
+        let offset = state.offset;
         state.advance(changes.len(), &record);
         state.open.push(number);
         drop(state);
@@ -161,7 +164,8 @@ impl JournalRecords {
     /// # Errors
     /// The disk cannot be read.
     pub fn bytes_from(&self, engine: &dyn Engine, first: u64) -> Result<u64, EngineError> {
-        let (range, mut offset) = (range_of(&(first..u64::MAX)), u64::MAX);
+        let range = range_of(&(first..u64::MAX));
+        let mut offset = u64::MAX;
         engine.scan_once(Family::Journal, &range, Order::Forward, &mut |key, _| {
             offset = split_key(key).1;
             ControlFlow::Break(())
@@ -202,7 +206,9 @@ pub fn read(
     numbers: &Range<u64>,
     bytes_max: u64,
 ) -> Result<(Changes, u64), EngineError> {
-    let (mut changes, mut bytes, mut end) = (Changes::default(), 0, Ok(numbers.end));
+    let mut changes = Changes::default();
+    let mut bytes = 0;
+    let mut end = Ok(numbers.end);
     engine.scan_once(Family::Journal, &range_of(numbers), Order::Forward, &mut |key, value| {
         if bytes >= bytes_max {
             end = Ok(split_key(key).0);

@@ -103,7 +103,8 @@ fn mark_ranges<'a>(
         tables.get(&table_epoch).map(|blocks| blocks.range(place_of(start).0..=place_of(end).0));
     blocks.into_iter().flatten().map(move |(number, block)| {
         let start = usize::from(*number) * BLOCK;
-        let (from, to) = (start.max(first), (start + BLOCK).min(last + 1));
+        let from = start.max(first);
+        let to = (start + BLOCK).min(last + 1);
         (from - first, &block[from - start..to - start])
     })
 }

@@ -8,7 +8,8 @@ use super::engine::{Engine, EngineError, Family};
 
 /// Returns the table epochs that have rows. Cost: one seek for each.
 pub(crate) fn occupied_tables(engine: &dyn Engine) -> Result<BTreeSet<TableEpoch>, EngineError> {
-    let (mut found, mut rest) = (BTreeSet::new(), Some(KeyRange::all()));
+    let mut found = BTreeSet::new();
+    let mut rest = Some(KeyRange::all());
     while let Some(range) = rest {
         let Some((key, _)) = engine.rows(Family::Rows, &range, Order::Forward, 1)?.pop() else {
             break;

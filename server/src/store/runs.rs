@@ -96,7 +96,8 @@ impl Runs {
         let previous: Option<CurrentRun> = records::read(engine, CURRENT)?;
         let mut earlier: EarlierRuns = records::read(engine, EARLIER)?.unwrap_or_default();
         let RunStart { id, store, counter, .. } = start;
-        let (run, is_refused) = (Run::default(), false);
+        let run = Run::default();
+        let is_refused = false;
         let first = CurrentRun { run, store, counter, time_us: 0, wall_us: 0, is_refused };
         let mut current = previous.unwrap_or(first);
         // After damage, the sequence number does not tell which writes are left.

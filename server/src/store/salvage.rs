@@ -228,7 +228,8 @@ fn link_files(from: &Path, to: &Path) -> Result<(), EngineError> {
         let Some(name) = path.file_name().filter(|name| is_file && *name != "LOCK") else {
             continue;
         };
-        let (is_final, place) = (path.extension().is_some(), to.join(name));
+        let is_final = path.extension().is_some();
+        let place = to.join(name);
         if !is_final || fs::hard_link(&path, &place).is_err() {
             fs::copy(&path, &place).map_err(failed)?;
         }

@@ -167,7 +167,8 @@ pub(super) fn is_vacant(lab: &impl Lab, rows: Range<u8>) -> bool {
 
 pub(super) fn a_span_is_vacant_only_without_a_row(mut lab: impl Lab) {
     // The row takes most of its SSTable, so that only its block is damaged below.
-    let (mut batch, mut value) = (Batch::default(), vec![0; 16 << 10]);
+    let mut batch = Batch::default();
+    let mut value = vec![0; 16 << 10];
     StdRng::seed_from_u64(1).fill_bytes(&mut value);
     batch.put(Family::Rows, row_key(50), value);
     lab.commit(&batch, Durability::Synced);
@@ -392,7 +393,9 @@ pub(super) fn merges_combine_with_the_previous_value(mut lab: impl Lab) {
 }
 
 pub(super) fn merges_outlive_crashes_as_puts_do(mut lab: impl Lab) {
-    let (first, second, lost) = (cell(1, 1, "1"), cell(2, 2, "2"), cell(1, 3, "3"));
+    let first = cell(1, 1, "1");
+    let second = cell(2, 2, "2");
+    let lost = cell(1, 3, "3");
     lab.merge("k", &first);
     let mut batch = Batch::default();
     batch.merge(Family::Rows, "k", second.clone());
@@ -458,7 +461,8 @@ pub(super) fn shuffled_merges_with_flushes_between_give_one_value(mut lab: impl 
 }
 
 pub(super) fn unreadable_operand_poisons_its_own_row_only_and_is_counted(mut lab: impl Lab) {
-    let (old, new) = (cell(1, 1, "old"), cell(1, 2, "new"));
+    let old = cell(1, 1, "old");
+    let new = cell(1, 2, "new");
     lab.merge("a", &old);
     lab.merge("b", &old);
     assert_eq!(lab.engine().maintenance().stats().unreadable_operands, 0);

@@ -249,7 +249,8 @@ fn decode(note: &[u8]) -> Option<(u64, ManifestMark)> {
     if OLD_MAGICS.contains(&magic) {
         return Some((synced, ManifestMark::default()));
     }
-    let (number, len) = (numbers.try_get_u64().ok()?, numbers.try_get_u64().ok()?);
+    let number = numbers.try_get_u64().ok()?;
+    let len = numbers.try_get_u64().ok()?;
     let manifest = ManifestMark { number, len, checksum: numbers.try_get_u32().ok()? };
     (magic == MAGIC && numbers.is_empty()).then_some((synced, manifest))
 }

@@ -57,8 +57,9 @@ impl Writer {
         sequence: u64,
         drawn: u128,
     ) -> Result<Self, EngineError> {
+        let store = identity.store;
         #[expect(clippy::cast_possible_truncation, reason = "all bits are random")]
-        let (store, drawn) = (identity.store, drawn as u64);
+        let drawn = drawn as u64;
         let stopped = if identity.is_kept() { stop_record::take(engine, store)? } else { None };
         Ok(Self {
             store,

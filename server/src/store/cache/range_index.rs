@@ -139,7 +139,8 @@ impl RangeIndex {
         let created = self.state.lock().start_sharing(batch);
         if let Some(created) = created {
             let committed = commit();
-            let (after, mut state) = (engine.sequence(), self.state.lock());
+            let after = engine.sequence();
+            let mut state = self.state.lock();
             if state.created > created {
                 self.apply(&mut state, batch, &committed, after);
             }
@@ -153,7 +154,8 @@ impl RangeIndex {
         let before = engine.sequence();
         self.state.lock().committing_after = Some(before);
         let committed = commit();
-        let (after, mut state) = (engine.sequence(), self.state.lock());
+        let after = engine.sequence();
+        let mut state = self.state.lock();
         self.apply(&mut state, batch, &committed, after);
         state.committing_after = None;
         drop(state);
@@ -216,7 +218,8 @@ impl RangeIndex {
             return None;
         }
         let mut state = self.state_at(engine.sequence());
-        let (used, complete) = (state.next_use(), state.complete_up_to());
+        let used = state.next_use();
+        let complete = state.complete_up_to();
         let partition = state.partitions.get_mut(prefix);
         let partition = partition
             .filter(|partition| partition.loaded_at.is_some() && partition.number <= complete)?;
@@ -254,7 +257,8 @@ impl RangeIndex {
         let mut state = self.state.lock();
         let is_current = sequence >= state.applied_sequence && !state.is_behind(sequence);
         let first = state.prefix_of(range.start()).unwrap_or_else(|| range.start().clone());
-        let (used, complete) = (state.next_use(), state.complete_up_to());
+        let used = state.next_use();
+        let complete = state.complete_up_to();
         let overlapping = state.partitions.range_mut(first..).take(VIEWS_MAX);
         let overlapping =
             overlapping.take_while(|(prefix, _)| range.end().is_none_or(|end| *prefix < end));

@@ -90,8 +90,8 @@ impl WriteTracker {
         if batch.removed().any(|(family, _)| family == Family::Rows) {
             self.removed.fetch_max(number, SeqCst);
         }
-        let (heads, mut last) =
-            (batch.keys(Family::Rows).filter_map(|key| key.first_chunk()), None);
+        let heads = batch.keys(Family::Rows).filter_map(|key| key.first_chunk());
+        let mut last = None;
         for head in heads.filter(|head| last.replace(*head) != Some(*head)) {
             self.slots[self.slot_of(head)].fetch_max(number, Relaxed);
         }
@@ -170,7 +170,8 @@ mod tests {
     fn a_commit_outdates_the_points_of_its_token_from_before_its_end() {
         let tracker = WriteTracker::new(1_024, Faults::NONE);
         let point = |token| tracker.point(&partition(token).range()).unwrap();
-        let (before, other) = (point(1), point(2));
+        let before = point(1);
+        let other = point(2);
         let during = commit(&tracker, &write_to(1), || {
             assert!(!tracker.is_unwritten_since(before) && !tracker.is_observed_since(before));
             point(1)

@@ -478,7 +478,8 @@ proptest! {
         let mut acknowledged = BTreeMap::new();
         for (size, first, fails, cut) in groups {
             disk.set_syncs_fail(fails);
-            let (mut group, mut answers) = (Vec::new(), Vec::new());
+            let mut group = Vec::new();
+            let mut answers = Vec::new();
             for index in 0..size {
                 let key = KEYS[(first + index) % KEYS.len()];
                 let (job, answer) = Job::new(Op::Add(key));

@@ -184,7 +184,8 @@ impl VectorGraph {
         if let Some(label) = adjacent.find(|label| self.is_equal(*label, vector)) {
             return Ok(label);
         }
-        let (needed, label) = (self.projections.len() + 1, self.next_label);
+        let needed = self.projections.len() + 1;
+        let label = self.next_label;
         if needed > self.nodes.capacity() {
             self.nodes.reserve_capacity_and_threads(2 * needed, SEARCHES_MAX).map_err(failed)?;
         }

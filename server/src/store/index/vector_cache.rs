@@ -120,7 +120,8 @@ impl VectorCache {
 
     /// Lists those cached rows within `range` as changed whose keys pass `is_affected`.
     pub fn note_range(&self, range: &KeyRange, is_affected: impl Fn(&[u8]) -> bool) {
-        let (unlinked, graph) = (self.unlinked.read(), self.graph.read());
+        let unlinked = self.unlinked.read();
+        let graph = self.graph.read();
         let keys = unlinked.range(range.start().clone()..).map(|(key, _)| key);
         let keys = keys.take_while(|key| range.contains(key)).chain(graph.rows(range));
         for key in keys.filter(|key| is_affected(key)) {
@@ -131,7 +132,8 @@ impl VectorCache {
     /// Replaces the vectors of a row. New vectors are unlinked.
     pub fn set(&self, key: &[u8], vectors: &[Vec<f32>]) -> Result<(), GraphError> {
         let vectors: Vec<_> = vectors.iter().filter_map(|vector| self.prepare(vector)).collect();
-        let (added, vectors) = (vectors.len(), vectors.concat());
+        let added = vectors.len();
+        let vectors = vectors.concat();
         let linked = self.graph.read().count(key);
         let is_linked = self.graph.read().has_vectors(key, &vectors);
         let unlinked = self.set_unlinked(key, if is_linked { Vec::new() } else { vectors });

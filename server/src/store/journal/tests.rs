@@ -43,7 +43,8 @@ fn a_start_counts_on_above_the_records_and_the_stored_trust() {
     append(&start(), &engine, &changes(0..2));
     append(&start(), &engine, &changes(0..1));
     assert_eq!((start().at_start, start().bytes_from(&engine, 0)), (0..3, Ok(2 * 25 + 3 * 15)));
-    let (mut batch, trust) = (Batch::default(), StoredTrust::default());
+    let mut batch = Batch::default();
+    let trust = StoredTrust::default();
     let record = TrustRecord { store: StoreId(1), epoch: 1, numbers: 3..9, trust };
     batch.put(Family::Local, TRUST, postcard::to_stdvec(&record).unwrap());
     batch.remove_range(Family::Journal, range_of(&(0..3)));
@@ -53,11 +54,13 @@ fn a_start_counts_on_above_the_records_and_the_stored_trust() {
 
 #[test]
 fn a_record_keeps_its_bytes_and_a_short_one_is_an_error() {
-    let (engine, mut changes) = (MemoryDisk::new().open(), changes(5..6));
+    let engine = MemoryDisk::new().open();
+    let mut changes = changes(5..6);
     changes.push_load("a".into().."b".into(), 6);
     let golden = "01 00000001 0000000f 0000000000000005 00000003 6b6579 \
                   0000000000000006 00000001 61 0000000000000006 00000001 62";
-    let (record, mut batch) = (changes.to_record(), Batch::default());
+    let record = changes.to_record();
+    let mut batch = Batch::default();
     assert_eq!(hex::encode(&record), golden.replace(' ', ""));
     assert_eq!(hex::encode(key_of(1, 2)), "00000000000000010000000000000002");
     batch.put(Family::Journal, key_of(2, 0), record[..record.len() - 1].to_vec());

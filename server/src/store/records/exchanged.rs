@@ -94,7 +94,8 @@ fn note(store: StoreId, time: i64) -> Bytes {
 
 fn read_note(note: &[u8]) -> Option<(StoreId, i64)> {
     let (&[VERSION], mut rest) = note.split_first_chunk()? else { return None };
-    let (store, time) = (StoreId(rest.try_get_u128().ok()?), rest.try_get_i64().ok()?);
+    let store = StoreId(rest.try_get_u128().ok()?);
+    let time = rest.try_get_i64().ok()?;
     rest.is_empty().then_some((store, time))
 }
 

@@ -80,7 +80,8 @@ mod tests {
             generation: 0,
             time_us: 0,
         };
-        let (places, host) = (PeerPlaces(Mutex::default()), HostId(uuid::Uuid::nil()));
+        let places = PeerPlaces(Mutex::default());
+        let host = HostId(uuid::Uuid::nil());
         assert!([5, 9, 7].into_iter().all(|sequence| places.note(host, at(1, sequence))));
         assert!(!places.note(host, at(2, 20)));
         assert!(!places.replace(host, Some(at(1, 5)), at(2, 20)));

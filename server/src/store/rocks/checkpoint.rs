@@ -68,7 +68,8 @@ impl RocksEngine {
         let probe = folder.with_extension("link");
         let linked = fs::hard_link(self.path.join("LOCK"), &probe);
         linked.and_then(|()| fs::remove_file(&probe)).map_err(|error| {
-            let (parent, rows) = (folder.parent().unwrap_or(folder).display(), self.path.display());
+            let parent = folder.parent().unwrap_or(folder).display();
+            let rows = self.path.display();
             let reason = format!("cannot hard-link the files of {rows} into {parent}: {error}");
             EngineError::Io { kind: error.kind(), reason }
         })
@@ -196,7 +197,8 @@ fn read_page(
     }
     let mut found = db.raw_iterator_cf_opt(handle(db, family), options);
     found.seek_to_first();
-    let (mut rows, mut bytes) = (Vec::new(), 0);
+    let mut rows = Vec::new();
+    let mut bytes = 0;
     while let Some((key, row)) = found.item()
         && bytes < bytes_max
     {

@@ -58,7 +58,8 @@ fn repair_file<G>(path: &Path, pause: impl Fn() -> G) -> io::Result<()> {
     if found.is_empty() {
         return Ok(());
     }
-    let (file, records) = (path.display(), found.len());
+    let file = path.display();
+    let records = found.len();
     tracing::warn!(%file, records, "repaired damaged record headers in the write-ahead log");
     let file = OpenOptions::new().write(true).open(path)?;
     found.into_iter().try_for_each(|(place, kind)| file.write_all_at(&[kind], place))?;
@@ -67,7 +68,9 @@ fn repair_file<G>(path: &Path, pause: impl Fn() -> G) -> io::Result<()> {
 
 /// Returns the offset of each recycled record type in a file, with the original type.
 fn recycled_in(mut file: impl Read) -> io::Result<Vec<(u64, u8)>> {
-    let (mut block, mut begin, mut found) = (Vec::with_capacity(BLOCK), 0, Vec::new());
+    let mut block = Vec::with_capacity(BLOCK);
+    let mut begin = 0;
+    let mut found = Vec::new();
     loop {
         file.by_ref().take(BLOCK as u64).read_to_end(&mut block)?;
         found.extend(recycled(&block).map(|(place, kind)| (begin + place as u64, kind)));
@@ -137,7 +140,8 @@ mod tests {
     #[test]
     fn a_record_that_was_being_written_during_the_scan_is_not_changed() {
         let directory = tempfile::tempdir().unwrap();
-        let (path, whole) = (directory.path().join("000007.log"), record(1, 100));
+        let path = directory.path().join("000007.log");
+        let whole = record(1, 100);
         // The scan has read the length before the commit, and the rest after it.
         let mut torn = whole.clone();
         torn[4..6].fill(0);
@@ -164,7 +168,8 @@ mod tests {
 
     #[test]
     fn data_appended_during_the_scan_is_not_parsed_as_a_block() {
-        let (whole, data) = (record(1, 100), vec![5; 1_000]);
+        let whole = record(1, 100);
+        let data = vec![5; 1_000];
         let growing = Growing(vec![data, Vec::new(), whole]);
         assert_eq!(recycled_in(growing).unwrap(), []);
     }

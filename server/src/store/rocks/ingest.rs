@@ -93,7 +93,8 @@ impl RocksEngine {
         self.check_log()?;
         let mut how = IngestExternalFileOptions::default();
         how.set_move_files(true);
-        let (family, paths) = (self.family(file.family), file.path.iter().collect());
+        let family = self.family(file.family);
+        let paths = file.path.iter().collect();
         self.expect_unsynced();
         // The published snapshot makes RocksDB give the file a sequence number, which hides it from
         // all readers until the next snapshot.
@@ -146,7 +147,8 @@ mod tests {
     fn a_restart_reaches_the_synced_sequence_of_an_ingested_file() {
         let folder = tempfile::tempdir().unwrap();
         let open = || RocksEngine::open(folder.path(), RocksOptions::default()).unwrap();
-        let (engine, mut rows) = (open(), [(&b"key"[..], &b"row"[..])].into_iter());
+        let engine = open();
+        let mut rows = [(&b"key"[..], &b"row"[..])].into_iter();
         let file = engine.write_sorted(Family::Derived, KeyRange::all(), &mut rows).unwrap();
         engine.ingest(&file).unwrap();
         let synced = engine.maintenance().synced_sequence();

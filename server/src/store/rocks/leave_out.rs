@@ -137,7 +137,8 @@ pub(super) fn is_ingested(table: &Path) -> Result<bool, EngineError> {
 /// Whether `text` occurs in the last `bytes` of an `SSTable`.
 pub(super) fn tail_contains(table: &Path, bytes: u64, text: &[u8]) -> Result<bool, EngineError> {
     let read_tail = || {
-        let (mut file, mut tail) = (fs::File::open(table)?, Vec::new());
+        let mut file = fs::File::open(table)?;
+        let mut tail = Vec::new();
         file.seek(SeekFrom::Start(file.metadata()?.len().saturating_sub(bytes)))?;
         file.read_to_end(&mut tail).map(|_| tail)
     };

@@ -92,7 +92,8 @@ mod tests {
     #[test]
     fn two_replicas_rarely_pad_for_the_same_write() {
         let padded_writes = || {
-            let (folder, mut padding) = (tempfile::tempdir().unwrap(), LogPadding::default());
+            let folder = tempfile::tempdir().unwrap();
+            let mut padding = LogPadding::default();
             let log = File::create(folder.path().join("7.log")).unwrap();
             let is_padded = |_: &u32| {
                 let before = log.metadata().unwrap().len();
@@ -101,14 +102,16 @@ mod tests {
             };
             (0..20_000).filter(is_padded).collect::<Vec<_>>()
         };
-        let (one, other) = (padded_writes(), padded_writes());
+        let one = padded_writes();
+        let other = padded_writes();
         let shared = one.iter().filter(|write| other.contains(write)).count();
         assert!(shared < one.len() / 2, "{one:?} {other:?}");
     }
 
     #[test]
     fn the_padding_moves_to_a_new_wal_file() {
-        let (folder, mut padding) = (tempfile::tempdir().unwrap(), LogPadding::default());
+        let folder = tempfile::tempdir().unwrap();
+        let mut padding = LogPadding::default();
         let old = File::create(folder.path().join("7.log")).unwrap();
         // Otherwise both files could be created within one tick of the file system's clock.
         File::open(folder.path()).unwrap().set_modified(SystemTime::UNIX_EPOCH).unwrap();

@@ -21,19 +21,23 @@ const ROWS_MAX: usize = 100_000;
 
 /// Returns the estimated bytes of the keys and values, and the number of rows that were read.
 pub(super) fn estimate(db: &DB, family: &ColumnFamily, table: TableEpoch) -> (u64, usize) {
-    let (range, mut options) = (table.range(), ReadOptions::default());
+    let range = table.range();
+    let mut options = ReadOptions::default();
     options.set_read_tier(ReadTier::Memtable);
     if let Some(end) = range.end() {
         options.set_iterate_upper_bound(end.to_vec());
     }
     let mut rows = db.raw_iterator_cf_opt(family, options);
     rows.seek(range.start());
-    let (mut bytes, mut read, mut sample) = (0_u64, 0, Sample::default());
+    let mut bytes = 0_u64;
+    let mut read = 0;
+    let mut sample = Sample::default();
     while let Some((key, value)) = rows.item()
         && read < ROWS_MAX
     {
         let Some(token) = RowKey::token_of(key) else { break };
-        let (place, row_bytes) = (place_of(token), (key.len() + value.len()) as u64);
+        let place = place_of(token);
+        let row_bytes = (key.len() + value.len()) as u64;
         let slice = place >> SLICE_BITS;
         read += 1;
         if sample.last.is_none_or(|last| last >> SLICE_BITS != slice) {
@@ -81,7 +85,8 @@ mod tests {
         let (_folder, engine) = open_rocks();
         let cases = [(1, 0, 1, 0), (2, 50, 1, 0), (3, 3, 1_000, 0), (4, 20_000, 1, 20)];
         for (table, partitions, rows_each, error_percent) in cases {
-            let (table, mut batch) = (TableEpoch { table, epoch: 0 }, Batch::default());
+            let table = TableEpoch { table, epoch: 0 };
+            let mut batch = Batch::default();
             let mut written = 0;
             for partition in (0..partitions).map(u32::to_be_bytes) {
                 for row in (0..rows_each).map(u32::to_be_bytes) {

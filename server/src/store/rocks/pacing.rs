@@ -22,7 +22,8 @@ impl Pacing {
             let rate = db.property_int_value(properties::ACTUAL_DELAYED_WRITE_RATE);
             rate.ok().flatten().filter(|rate| *rate > 0)
         };
-        let (_turn, mut left) = (self.0.lock(), bytes as u64);
+        let _turn = self.0.lock();
+        let mut left = bytes as u64;
         while left > 0
             && let Some(rate) = delayed_rate()
         {

@@ -31,7 +31,8 @@ pub(super) fn enable(options: &mut Options) {
 
 /// Returns the prefix that all keys of a range share, if there is one.
 pub(super) fn shared_prefix(range: &KeyRange) -> Option<&[u8]> {
-    let (prefix, end) = (PartitionPrefix::of_key(range.start())?, range.end()?);
+    let prefix = PartitionPrefix::of_key(range.start())?;
+    let end = range.end()?;
     let (last, stem) = prefix.split_last()?;
     let is_successor = end.split_last() == Some((&(last + 1), stem));
     (is_successor || end.starts_with(prefix)).then_some(prefix)
@@ -96,10 +97,12 @@ mod tests {
 
     /// Adds an `SSTable` as earlier releases wrote it.
     fn ingest_without_prefixes(engine: &RocksEngine, key: &[u8]) {
-        let (mut options, mut blocks) = (Options::default(), BlockBasedOptions::default());
+        let mut options = Options::default();
+        let mut blocks = BlockBasedOptions::default();
         blocks.set_bloom_filter(BLOOM_BITS, false);
         options.set_block_based_table_factory(&blocks);
-        let (mut writer, path) = (SstFileWriter::create(&options), engine.path.join("old.part"));
+        let mut writer = SstFileWriter::create(&options);
+        let path = engine.path.join("old.part");
         writer.open(&path).unwrap();
         writer.put(key, b"").unwrap();
         writer.finish().unwrap();
@@ -110,9 +113,11 @@ mod tests {
     #[test]
     fn scans_find_the_same_keys_as_without_filters() {
         let (_folder, engine) = open_rocks();
-        let (mut random, mut model) = (StdRng::seed_from_u64(1), BTreeSet::new());
+        let mut random = StdRng::seed_from_u64(1);
+        let mut model = BTreeSet::new();
         for step in 0..300 {
-            let (chosen, mut batch) = (partition(random.random_range(0..12)), Batch::default());
+            let chosen = partition(random.random_range(0..12));
+            let mut batch = Batch::default();
             let row = CLUSTERINGS.get(random.random_range(0..=CLUSTERINGS.len()));
             let key: Bytes = row.map_or_else(|| chosen.static_row(), |row| chosen.row(row)).into();
             match random.random_range(0..12) {
@@ -140,7 +145,8 @@ mod tests {
                 engine.flush().unwrap();
             }
             let of_partition = |prefix: PartitionPrefix| {
-                let (low, high) = (Bound::Excluded(CLUSTERINGS[1]), Bound::Excluded(&[0xFF][..]));
+                let low = Bound::Excluded(CLUSTERINGS[1]);
+                let high = Bound::Excluded(&[0xFF][..]);
                 let slices = [(low, high), (low, Bound::Unbounded), (Bound::Unbounded, high)];
                 let slices = slices.map(|(from, to)| prefix.range_of_clustering(from, to));
                 let rest = KeyRange::from(prefix.as_bytes().clone());

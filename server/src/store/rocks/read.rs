@@ -35,7 +35,8 @@ impl<'a> RocksSnapshot<'a> {
     }
 
     pub(super) fn get_of(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
-        let (engine, options) = (self.engine, self.options());
+        let engine = self.engine;
+        let options = self.options();
         let get = || engine.db.get_pinned_cf_opt(engine.family(family), key, &options);
         let found = engine.read_time.measure_get(self.tier, family, get);
         let found = found.map_err(|error| engine.noted(read_error(error)))?;
@@ -69,7 +70,8 @@ impl<'a> RocksSnapshot<'a> {
 
     /// See [`Engine::is_vacant`](crate::store::engine::Engine::is_vacant).
     pub(super) fn is_vacant(&self, range: &KeyRange) -> bool {
-        let (mut options, mut has_row) = (self.options(), false);
+        let mut options = self.options();
+        let mut has_row = false;
         options.set_max_skippable_internal_keys(DELETED_KEYS_MAX);
         let seek = || {
             self.show(Family::Rows, range, Order::Forward, options, &mut |_, _| {

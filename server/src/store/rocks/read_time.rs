@@ -121,7 +121,8 @@ mod tests {
 
     #[test]
     fn reads_that_sleep_make_the_disk_slow_and_reads_that_compute_do_not() {
-        let (time, long) = (ReadTime::default(), Duration::from_millis(1));
+        let time = ReadTime::default();
+        let long = Duration::from_millis(1);
         let read = |read: &dyn Fn()| {
             (0..100).for_each(|_| time.measure_get(Tier::Disk, Family::Rows, read));
         };

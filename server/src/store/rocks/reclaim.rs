@@ -57,7 +57,8 @@ const RANGE_ROWS_STEP: usize = 4;
 impl RocksEngine {
     /// See [`Maintenance::admits_range_deletion`].
     pub(super) fn admit_range_deletion(&self, rows: usize) -> bool {
-        let (family, name) = (self.family(Family::Rows), properties::NUM_ENTRIES_ACTIVE_MEM_TABLE);
+        let family = self.family(Family::Rows);
+        let name = properties::NUM_ENTRIES_ACTIVE_MEM_TABLE;
         let entries = self.db.property_int_value_cf(family, name).ok().flatten().unwrap_or(0);
         let mut admitted = self.reclaimed.admitted.lock();
         // Fewer entries than before mean a new memtable.
@@ -216,7 +217,8 @@ mod tests {
     #[test]
     fn an_emptied_range_takes_one_entry_and_spares_the_later_writes_of_its_batch() {
         let (_folder, engine) = open_rocks();
-        let (mut written, mut purged) = (Batch::default(), Batch::default());
+        let mut written = Batch::default();
+        let mut purged = Batch::default();
         (0..=99_u8).for_each(|key| written.put(Family::Rows, vec![key], "old"));
         (1..99_u8).for_each(|key| purged.delete(Family::Rows, vec![key]));
         purged.note_emptied(KeyRange::between(vec![1_u8], vec![99_u8]));

@@ -33,7 +33,8 @@ impl RocksEngine {
         self.flush()?;
         headers::repair_open(&self.path, || self.pause_commits())
             .map_err(|error| self.noted(error))?;
-        let (mut place, mut tries) = (from.to_vec(), 0);
+        let mut place = from.to_vec();
+        let mut tries = 0;
         loop {
             let before = place.clone();
             let failure = match self.open_beside() {
@@ -184,7 +185,8 @@ mod tests {
 
     #[test]
     fn a_compaction_during_the_opening_logs_an_error_unless_its_input_is_kept() {
-        let (home, errors) = (tempfile::tempdir().unwrap(), Arc::<Errors>::default());
+        let home = tempfile::tempdir().unwrap();
+        let errors = Arc::<Errors>::default();
         let _logging = tracing::subscriber::set_default(Arc::clone(&errors));
         let engine = RocksEngine::open(home.path(), RocksOptions::default()).unwrap();
         let manual = [("disable_auto_compactions", "true")];

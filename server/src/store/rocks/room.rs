@@ -87,7 +87,8 @@ mod tests {
 
     #[test]
     fn a_cached_check_covers_some_writes_but_never_a_higher_limit() {
-        let (room, here) = (FreeSpaceCheck::default(), Path::new("."));
+        let room = FreeSpaceCheck::default();
+        let here = Path::new(".");
         let gone = Path::new("/nowhere/at/all");
         let check = |path, kept_bytes| room.check(path, 1, kept_bytes, || 0);
         check(here, 0).unwrap();

@@ -53,7 +53,8 @@ impl RocksEngine {
 
     /// Returns the keys of a run, unless it is short or other levels have most of their rows.
     fn range_to_compact(&self, run: &[LiveFile]) -> Option<KeyRange> {
-        let (first, last) = (run.first()?.start_key.clone()?, run.last()?.end_key.as_deref()?);
+        let first = run.first()?.start_key.clone()?;
+        let last = run.last()?.end_key.as_deref()?;
         let range = KeyRange::between(first, [last, &[0]].concat());
         let bytes: u64 = run.iter().map(|table| table.size as u64).sum();
         (run.len() >= RUN_FILES_MIN && self.bytes_of(Family::Rows, &range) <= 2 * bytes)

@@ -30,7 +30,8 @@ impl RocksLab {
     /// The end of the last record in the WAL. Padding may follow it.
     fn log_bytes(&self) -> u64 {
         const BLOCK: usize = 32 << 10;
-        let (log, mut end) = (fs::read(self.log_path()).unwrap(), 0_usize);
+        let log = fs::read(self.log_path()).unwrap();
+        let mut end = 0_usize;
         loop {
             let at = if end % BLOCK > BLOCK - 7 { end.next_multiple_of(BLOCK) } else { end };
             match log.get(at + 4..at + 7) {
@@ -231,7 +232,8 @@ fn a_short_or_changed_last_write_is_damage_but_bytes_after_it_are_a_torn_tail() 
 #[test]
 fn small_commits_overwrite_padding_that_does_not_accumulate() {
     let mut lab = lab_with_rows();
-    let (mut lengths, value) = (Vec::new(), "value".repeat(200));
+    let mut lengths = Vec::new();
+    let value = "value".repeat(200);
     for _ in 0..10 * PADDING_BYTES / value.len() {
         commit_unsynced(lab.engine(), |batch| batch.put(Family::Rows, "key", value.clone()));
         lengths.push(fs::metadata(lab.log_path()).unwrap().len());
@@ -425,7 +427,8 @@ fn read_all(lab: &RocksLab, tier: Tier, keys: &[String]) -> [Result<Vec<Bytes>, 
 
 #[test]
 fn the_cache_tier_returns_whole_rows_or_reports_a_miss() {
-    let (mut lab, mut random) = (RocksLab::new(), StdRng::seed_from_u64(1));
+    let mut lab = RocksLab::new();
+    let mut random = StdRng::seed_from_u64(1);
     let keys: Vec<String> = (0..300).map(|number| format!("{number:03}")).collect();
     // Each round writes one column, so a row is spread over SSTables and the memtable.
     let mut write_column = |lab: &mut RocksLab, column: u32| {
@@ -446,7 +449,8 @@ fn the_cache_tier_returns_whole_rows_or_reports_a_miss() {
     // Each read from the disk caches some blocks of later rows, but not all.
     let mut misses = 0;
     for key in &keys {
-        let (cached, stored) = (get(Tier::Cache, key), get(Tier::Disk, key));
+        let cached = get(Tier::Cache, key);
+        let stored = get(Tier::Disk, key);
         misses += usize::from(cached.is_err());
         assert!(cached == stored || cached == Err(EngineError::NotCached), "{key}: {cached:?}");
     }
@@ -521,7 +525,8 @@ fn table_bytes(lab: &RocksLab) -> u64 {
 #[test]
 fn overwritten_rows_are_compacted_only_when_the_disk_is_full() {
     let mut lab = lab_with_tables();
-    let (rows, before) = (lab.rows(Family::Rows), table_bytes(&lab));
+    let rows = lab.rows(Family::Rows);
+    let before = table_bytes(&lab);
     lab.engine().maintenance().make_room().unwrap();
     assert_eq!(table_bytes(&lab), before, "there is room");
     lab.leave_only_the_reserve();
@@ -583,7 +588,8 @@ fn assert_scrub_finds_damage(place: impl Fn(usize) -> usize) {
 
 #[test]
 fn the_seek_for_a_vacant_span_gives_up_among_many_deleted_keys() {
-    let (mut lab, mut batch) = (RocksLab::new(), Batch::default());
+    let mut lab = RocksLab::new();
+    let mut batch = Batch::default();
     (0..200).for_each(|row| batch.delete(Family::Rows, row_key(row)));
     lab.commit(&batch, Durability::Synced);
     assert_eq!([0..20, 0..200].map(|rows| is_vacant(&lab, rows)), [true, false]);

@@ -70,7 +70,8 @@ mod tests {
         let program = std::env::current_exe().unwrap();
         let home = tempfile::tempdir_in(program.parent().unwrap()).unwrap();
         let engine = RocksEngine::open(&home.path().join("rows"), RocksOptions::default()).unwrap();
-        let (mut random, mut batch) = (StdRng::seed_from_u64(1), Batch::default());
+        let mut random = StdRng::seed_from_u64(1);
+        let mut batch = Batch::default();
         for number in 0..BYTES / 4_096 {
             let mut value = vec![0; 4_096];
             random.fill_bytes(&mut value);

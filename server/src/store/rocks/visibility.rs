@@ -142,7 +142,9 @@ mod tests {
 
     /// Returns the distinct values among the rows of a writer, and the number of rows.
     fn values_of(engine: &RocksEngine, writer: u8) -> (Vec<u8>, u16) {
-        let (range, mut values, mut rows) = (KeyRange::prefix(vec![writer]), Vec::new(), 0);
+        let range = KeyRange::prefix(vec![writer]);
+        let mut values = Vec::new();
+        let mut rows = 0;
         let mut visit = |_: &[u8], value: &[u8]| {
             values.push(value[0]);
             rows += 1;
@@ -221,7 +223,8 @@ mod tests {
             let db = Arc::new(DB::open_default(folder.path()).unwrap());
             let visibility = &Visibility::new(Arc::clone(&db));
             let put = &|key: &str| db.put(key, "").unwrap();
-            let ((tell, told), (release, released)) = (mpsc::channel(), mpsc::channel());
+            let (tell, told) = mpsc::channel();
+            let (release, released) = mpsc::channel();
             thread::scope(|scope| {
                 scope.spawn(move || {
                     visibility.write(1, || {

@@ -150,7 +150,8 @@ impl RocksEngine {
                 out.delete_range_cf(self.family(family), range.start().as_ref(), end.as_slice());
             }
         }
-        let (chains, mut merges) = (&self.chains, 0);
+        let chains = &self.chains;
+        let mut merges = 0;
         for of in Family::ALL {
             let family = self.family(of);
             for (key, change) in batch.changes(of) {

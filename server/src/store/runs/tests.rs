@@ -43,7 +43,9 @@ impl Started {
 fn a_copy_lacks_exactly_the_later_places_however_much_it_writes() {
     let disk = MemoryDisk::new();
     let first = Started::on(&disk, 1);
-    let (before, copy, after) = (first.save_at(1), disk.copy(), first.save_at(2));
+    let before = first.save_at(1);
+    let copy = disk.copy();
+    let after = first.save_at(2);
     let next_run = Started::on(&disk, 2).save_at(3);
     for id in 3..20 {
         let restored = Started::on(&copy, id);
@@ -56,14 +58,16 @@ fn a_copy_lacks_exactly_the_later_places_however_much_it_writes() {
 
 #[test]
 fn an_intact_disk_has_every_place_after_more_power_cuts_than_it_lists() {
-    let (disk, mut reports) = (MemoryDisk::new(), Vec::new());
+    let disk = MemoryDisk::new();
+    let mut reports = Vec::new();
     for id in 1..RUNS_MAX as u128 + 100 {
         let run = Started::on(&disk, id);
         run.save_at(if id % 2 == 0 { 1_000_000 } else { 5 });
         reports.push(run.write(Durability::Unsynced));
         disk.crash(0);
     }
-    let (copy, last) = (disk.copy(), Started::on(&disk, 5_000));
+    let copy = disk.copy();
+    let last = Started::on(&disk, 5_000);
     assert!(reports.iter().all(|report| !last.lacks(*report)));
     assert_eq!(last.runs.earlier.listed.len(), RUNS_MAX);
     assert!(Started::on(&copy, 5_001).lacks(last.save_at(9)));
@@ -77,7 +81,8 @@ fn the_age_of_a_copy_outlasts_later_starts_and_clocks_that_go_back() {
     first.save_at(1_000);
     let copy = disk.copy();
     first.save_at(100);
-    let (same_run, next_run) = (first.save_at(150), Started::on(&disk, 2).save_at(170));
+    let same_run = first.save_at(150);
+    let next_run = Started::on(&disk, 2).save_at(170);
     for id in 3..6 {
         let restored = Started::on(&copy, id);
         restored.save_at(2_000);
@@ -103,8 +108,8 @@ fn a_downtime_is_reported_only_after_it_is_stored() {
 
 #[test]
 fn failed_starts_never_evict_the_last_run_with_a_time() {
-    let (mut earlier, timed) =
-        (EarlierRuns::default(), Run { times_us: Some((1, 2)), ..Run::default() });
+    let mut earlier = EarlierRuns::default();
+    let timed = Run { times_us: Some((1, 2)), ..Run::default() };
     earlier.push(timed, 5);
     (0..2 * RUNS_MAX).for_each(|_| earlier.push(Run::default(), 9));
     assert_eq!((earlier.listed[0], earlier.listed.len()), ((timed, 5), RUNS_MAX));
@@ -138,7 +143,8 @@ fn a_refused_copy_opens_only_if_its_old_rows_are_accepted() {
 #[test]
 fn record_formats_are_stable() {
     let run = Run { id: RunId(7), generation: 1, times_us: Some((2, 3)) };
-    let (store, is_refused) = (StoreId(8), false);
+    let store = StoreId(8);
+    let is_refused = false;
     let current = CurrentRun { run, store, counter: 9, time_us: 3, wall_us: 1, is_refused };
     assert_eq!(records::encode(&current), [7, 1, 1, 4, 6, 8, 9, 6, 2, 0]);
     let earlier = EarlierRuns { listed: [(run, 20)].into(), forgotten: Some(10) };

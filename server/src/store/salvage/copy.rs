@@ -135,7 +135,8 @@ impl<'a> SalvageCopier<'a> {
     }
 
     fn take(&mut self, family: Family, key: &[u8], value: &[u8]) -> Result<(), EngineError> {
-        let (key, value) = (Bytes::copy_from_slice(key), Bytes::copy_from_slice(value));
+        let key = Bytes::copy_from_slice(key);
+        let value = Bytes::copy_from_slice(value);
         self.batch.put(family, key, value);
         self.taken += 1;
         if self.batch.bytes() >= BATCH_BYTES { self.write() } else { Ok(()) }

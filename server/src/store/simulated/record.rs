@@ -35,7 +35,8 @@ pub(super) fn encode(batch: &Batch, log: &mut Vec<u8>) {
         }
     }
     let body = &log[head + RECORD_HEAD..];
-    let (checksum, length) = (crc32fast::hash(body), body.len());
+    let checksum = crc32fast::hash(body);
+    let length = body.len();
     let mut head = &mut log[head..head + RECORD_HEAD];
     put_length(&mut head, length);
     head.put_u32(checksum);
@@ -47,7 +48,8 @@ fn put_length(out: &mut impl BufMut, length: usize) {
 
 /// Decodes the next record. Returns `None` if it is torn.
 pub(super) fn decode(log: &mut &[u8]) -> Option<Batch> {
-    let (length, checksum) = (log.try_get_u32().ok()?, log.try_get_u32().ok()?);
+    let length = log.try_get_u32().ok()?;
+    let checksum = log.try_get_u32().ok()?;
     let mut body = log.split_off(..usize::try_from(length).ok()?)?;
     if crc32fast::hash(body) != checksum {
         return None;

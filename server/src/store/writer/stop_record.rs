@@ -39,7 +39,8 @@ pub(super) fn put(
 /// Deletes the record, and returns it if it is valid for `store`.
 pub(super) fn take(engine: &dyn Engine, store: StoreId) -> Result<Option<StopRecord>, EngineError> {
     let get = |key: &str| engine.get(Family::Local, key.as_bytes());
-    let (stored, is_valid) = (get(KEY)?, get(IN_USE)?.is_some_and(|value| value == in_use(store)));
+    let stored = get(KEY)?;
+    let is_valid = get(IN_USE)?.is_some_and(|value| value == in_use(store));
     let mut batch = Batch::default();
     batch.delete(Family::Local, KEY);
     batch.put(Family::Local, IN_USE, in_use(store));

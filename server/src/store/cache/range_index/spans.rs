@@ -96,7 +96,8 @@ impl<const ROWS_MAX: usize> Spans<ROWS_MAX> {
             span.end <= *limit && span.since <= sequence && span.rows.dead_from_us <= Some(now_us)
         });
         let (mut start, first) = spans.next()?;
-        let (mut end, mut rows) = (&first.end, first.rows);
+        let mut end = &first.end;
+        let mut rows = first.rows;
         for (next_start, next) in spans {
             if next_start == end {
                 end = &next.end;

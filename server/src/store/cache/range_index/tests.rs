@@ -37,7 +37,8 @@ fn with_deleted_partition() -> RowCache {
 
 #[test]
 fn a_partition_that_is_loaded_during_a_commit_is_used_only_after_it() {
-    let (engine, index) = (engine(0), RangeIndex::new(1 << 20, Faults::NONE));
+    let engine = engine(0);
+    let index = RangeIndex::new(1 << 20, Faults::NONE);
     merge(&engine, "p", deleted(5));
     let batch = batch_of(|batch| batch.merge(Family::Rows, "p", deleted(7)));
     let deletion = || index.deletion_at(&engine, b"p", b"c").map(|deletion| deletion.timestamp);
@@ -65,7 +66,8 @@ fn a_span_is_not_recorded_if_a_newer_row_was_written_into_it_during_the_scan() {
 #[test]
 fn a_dead_span_is_not_recorded_after_any_change_to_it_during_the_scan() {
     let is_recorded = |change: &dyn Fn(&mut Batch)| {
-        let (engine, keys) = (with_deleted_partition(), KeyRange::between("pa", "pc"));
+        let engine = with_deleted_partition();
+        let keys = KeyRange::between("pa", "pc");
         let scanning = view(&engine);
         commit_unsynced(&engine, change);
         scanning.record_dead_span(&keys, SpanRows::default());

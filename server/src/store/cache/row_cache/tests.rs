@@ -153,7 +153,8 @@ fn reads_are_monotonic_during_concurrent_writes() {
         }
     };
     let readers = [(); 2].map(|()| {
-        let (cache, rows) = (Arc::clone(&cache), Arc::clone(&rows));
+        let cache = Arc::clone(&cache);
+        let rows = Arc::clone(&rows);
         std::thread::spawn(move || read(cache, rows))
     });
     for row in &rows[1..] {

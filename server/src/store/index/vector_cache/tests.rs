@@ -59,7 +59,8 @@ fn a_search_scores_all_current_vectors_and_no_others_once_they_are_linked() {
             }
         }
         assert!(cache.unlinked_rows() > LOCKED_ROWS_MAX);
-        let (query, count) = (vector(&random), rows.iter().flatten().count());
+        let query = vector(&random);
+        let count = rows.iter().flatten().count();
         let found = search(&cache, &query, 3 * count);
         for (number, vector) in rows.iter().enumerate().flat_map(|(at, row)| repeat(at).zip(row)) {
             let exact = similarity.score(&query, vector).unwrap();
@@ -88,7 +89,8 @@ fn a_search_scores_all_current_vectors_and_no_others_once_they_are_linked() {
 
 #[test]
 fn a_search_finds_a_row_whose_vector_is_replaced_between_its_stages() {
-    let (cache, mut found) = (VectorCache::new(Similarity::Cosine, 2).unwrap(), Vec::new());
+    let cache = VectorCache::new(Similarity::Cosine, 2).unwrap();
+    let mut found = Vec::new();
     cache.set(b"row", &[vec![1.0, 0.0]]).unwrap();
     cache.link_row().unwrap();
     cache.search_unlinked(&[1.0, 0.0], |_, key| found.push(key.clone()));
@@ -99,7 +101,8 @@ fn a_search_finds_a_row_whose_vector_is_replaced_between_its_stages() {
 
 #[test]
 fn a_large_graph_finds_nearly_all_neighbours_also_after_every_vector_was_replaced() {
-    let (random, cache) = (Random::seeded(45), VectorCache::new(Similarity::Cosine, 8).unwrap());
+    let random = Random::seeded(45);
+    let cache = VectorCache::new(Similarity::Cosine, 8).unwrap();
     for round in 0..3 {
         let vectors: Vec<_> = (0..=EXACT_VECTORS_MAX).map(|_| vector(&random)).collect();
         for (number, vector) in vectors.iter().enumerate() {
@@ -128,7 +131,8 @@ fn a_large_graph_finds_nearly_all_neighbours_also_after_every_vector_was_replace
 /// As with text embeddings, all vectors share a direction. That of the copies is near to them all.
 #[test]
 fn copies_of_one_vector_do_not_hide_the_other_rows() {
-    let (random, cache) = (Random::seeded(45), VectorCache::new(Similarity::Cosine, 24).unwrap());
+    let random = Random::seeded(45);
+    let cache = VectorCache::new(Similarity::Cosine, 24).unwrap();
     let common = [0.3, 0.7, 1.1, 0.9, 0.2, 0.6, 0.1, 0.5];
     let embed = || [&common[..], &vector(&random), &vector(&random)].concat();
     let copy = [&common[..], &[0.0; 16]].concat();
@@ -181,7 +185,8 @@ fn vectors_that_are_equal_for_the_measure_share_a_node_and_no_others_do() {
 
 #[test]
 fn rows_join_and_leave_shared_nodes() {
-    let (random, cache) = (Random::seeded(45), VectorCache::new(Similarity::Euclidean, 1).unwrap());
+    let random = Random::seeded(45);
+    let cache = VectorCache::new(Similarity::Euclidean, 1).unwrap();
     let mut rows: Vec<BTreeSet<u8>> = vec![BTreeSet::new(); 12];
     for _ in 0..3_000 {
         let number = random.below(rows.len());
@@ -212,7 +217,8 @@ fn a_search_visits_only_the_wanted_rows_of_a_large_node_and_each_row_counts_as_m
     const ROWS: usize = 200_000;
     let cache = VectorCache::new(Similarity::Cosine, 2).unwrap();
     (0..ROWS).for_each(|number| link(&cache, number, &[vec![1.0, 2.0]]));
-    let (bytes, mut visited) = (cache.bytes(), 0);
+    let bytes = cache.bytes();
+    let mut visited = 0;
     assert!((100 * ROWS..cache.live_bytes()).contains(&bytes), "{bytes}");
     cache.search_graph(&[1.0, 2.0], 5, |_, _| visited += 1).unwrap();
     assert_eq!((visited, cache.vectors()), (5, ROWS));

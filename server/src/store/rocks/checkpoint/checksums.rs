@@ -48,7 +48,8 @@ fn with_link<T>(
 
 /// Returns why the repair has rejected the file, if it has. Only its log has that reason.
 fn repair(folder: &Path, link: &Path) -> Result<Option<String>, rocksdb::Error> {
-    let (mut options, reason) = (options(), Arc::new(OnceLock::new()));
+    let mut options = options();
+    let reason = Arc::new(OnceLock::new());
     let logged = Arc::clone(&reason);
     options.set_info_logger(InfoLogger::new_callback_logger(LogLevel::Warn, move |_, line| {
         if let Some((_, why)) = line.split_once(": ignoring ") {
@@ -75,7 +76,8 @@ fn ingest_and_scan(folder: &Path, link: &Path) -> Result<(), rocksdb::Error> {
 }
 
 fn options() -> Options {
-    let (mut options, mut blocks) = (Options::default(), BlockBasedOptions::default());
+    let mut options = Options::default();
+    let mut blocks = BlockBasedOptions::default();
     blocks.disable_cache();
     options.set_block_based_table_factory(&blocks);
     options.create_if_missing(true);
@@ -97,7 +99,8 @@ mod tests {
     fn damage_that_a_restore_would_meet_is_found_in_flushed_and_ingested_tables() {
         let home = tempfile::tempdir().unwrap();
         let engine = RocksEngine::open(&home.path().join("rows"), RocksOptions::default()).unwrap();
-        let (db, family) = (&engine.db, engine.family(Family::Rows));
+        let db = &engine.db;
+        let family = engine.family(Family::Rows);
         let keys: Vec<_> = (0..300_u32).map(u32::to_be_bytes).collect();
         let mut rows = keys.iter().map(|key| (&key[..], &[7; 30][..]));
         let file =
@@ -111,7 +114,9 @@ mod tests {
         engine.maintenance().copy_to(&copy).unwrap();
         drop(engine);
         let read = || CheckpointReader::open(&copy)?.page(Family::Rows, &KeyRange::all(), 1 << 20);
-        let (wanted, files, mut found) = (read().unwrap(), list(&copy).unwrap(), 0);
+        let wanted = read().unwrap();
+        let files = list(&copy).unwrap();
+        let mut found = 0;
         for table in files.iter().filter(|file| is_table(file)) {
             let intact = fs::read(table).unwrap();
             CheckpointReader::check_table(table).unwrap();

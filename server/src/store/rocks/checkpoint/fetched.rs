@@ -48,7 +48,8 @@ pub(super) fn tables_of(db: &DB) -> Result<BTreeMap<String, LiveFile>, EngineErr
 impl FetchedTables {
     /// `db` is the checkpoint in `folder`, which has no `SSTables` yet.
     pub(super) fn new(db: &DB, folder: &Path, fetch: FetchTable) -> Result<Self, EngineError> {
-        let (folder, absent) = (folder.to_owned(), tables_of(db)?);
+        let folder = folder.to_owned();
+        let absent = tables_of(db)?;
         Ok(Self { folder, fetch, absent, present: BTreeMap::new(), position: Vec::new() })
     }
 
@@ -118,7 +119,8 @@ mod tests {
     /// and delete rows and ranges of the older ones.
     fn write_checkpoint(home: &Path, random: &mut StdRng) -> PathBuf {
         let engine = RocksEngine::open(&home.join("store"), RocksOptions::default()).unwrap();
-        let (db, key) = (&engine.db, |number: u32| number.to_be_bytes());
+        let db = &engine.db;
+        let key = |number: u32| number.to_be_bytes();
         let rows = db.cf_handle(Family::Rows.name()).unwrap();
         let small = [("target_file_size_base", "16384"), ("max_bytes_for_level_base", "131072")];
         db.set_options_cf(rows, &small).unwrap();
@@ -144,7 +146,8 @@ mod tests {
     }
 
     fn scan(reader: &CheckpointReader, mut after_page: impl FnMut()) -> Vec<(Bytes, Bytes)> {
-        let (mut all, mut range) = (Vec::new(), KeyRange::all());
+        let mut all = Vec::new();
+        let mut range = KeyRange::all();
         loop {
             let (rows, has_more) = reader.page(Family::Rows, &range, 10_000).unwrap();
             after_page();
