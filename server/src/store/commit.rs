@@ -296,6 +296,7 @@ impl Committer {
         mode: LaneMode,
         mut next: impl FnMut(usize) -> Option<Job>,
     ) -> Result<Group, EngineError> {
+        // After a failed fsync the state of the disk is unknown, so no later write may build on it.
         if let Some(failure) = &self.failure {
             std::iter::from_fn(|| next(0)).for_each(|job| job.refuse(CommitError::Stopped));
             return Err(failure.clone());
@@ -356,6 +357,7 @@ impl Committer {
         self.shared.journal.close(record, outcome.is_ok().then_some(&self.effects.changes));
         self.effects.changes.clear();
         self.count_group(done.len(), &batch);
+        // Results are reported only here, so that no write is acknowledged before its fsync.
         for mut job in done {
             job.0.end(outcome.as_ref().copied().map_err(|error| match error {
                 // The batch is not stored here, but a row that was already sent may include another
@@ -431,6 +433,7 @@ impl Committer {
             backlog.add(&self.effects.garbage);
             self.effects.garbage.clear();
         } else {
+            // The effects describe the failed batch, and must not be staged with the next one.
             self.effects = Effects::default();
         }
         committed?;

@@ -183,6 +183,7 @@ impl LaneLoop {
             Some(job)
         });
         let control = choice.finish();
+        // The queue regains its room before the fsync, so the next group can gather meanwhile.
         queue.put_back(committer.lane.into(), run, taken);
         (group, control)
     }
@@ -198,6 +199,8 @@ impl LaneLoop {
             self.queue.end_turn(self.committer.lane.into());
             return Ok(ControlFlow::Continue(()));
         }
+        // The loop ends after a stop or a failure. The waiting requests have not run, so their
+        // submitters learn that nothing was applied.
         self.queue.close().into_iter().for_each(|request| request.work.refuse());
         // A stop has an exclusive turn, so no other lane can commit after this record.
         next.and_then(|_| self.committer.finish())?;
@@ -223,6 +226,7 @@ impl LaneLoop {
 
 impl Drop for LaneLoop {
     fn drop(&mut self) {
+        // A panic ends a lane here too. Closing the queue ends the other lanes.
         self.queue.close();
     }
 }

@@ -67,6 +67,7 @@ impl Lanes {
     pub(super) fn push(&mut self, work: Work, token: Option<Token>) -> usize {
         self.arrived += 1;
         let lane = token.map(|token| {
+            // All writes of a token use one lane, so lanes that run in parallel share no row.
             let mut hash = token.value().cast_unsigned();
             plant!(self.faults, LaneByArrival, hash = self.arrived);
             usize::try_from(hash % self.states.len() as u64).expect("it is below a length")
@@ -118,6 +119,7 @@ impl Lanes {
     /// Takes back the requests that a lane's group had no room for. They are in order of arrival.
     pub(super) fn put_back(&mut self, lane: usize, rest: &mut VecDeque<Request>) {
         self.states[lane].taken_ahead = 0;
+        // They are older than the requests that arrived meanwhile, so they go to the front.
         while let Some(request) = rest.pop_back() {
             self.queue_of(request.lane).push_front(request);
         }

@@ -156,6 +156,7 @@ impl Queue {
         state.queued.count -= run.count;
         state.queued.bytes -= run.bytes;
         if state.is_closed {
+            // Unlock first, because the listener of a refused job may submit another one.
             drop(state);
             return rest.drain(..).for_each(|request| request.work.refuse());
         }
