@@ -89,7 +89,7 @@ impl Refusals {
 impl Cluster {
     /// Describes a running member or seed of an unsupported release, if this node must not write
     /// anything that such a release cannot read. That is so if the live nodes do not outnumber
-    /// those nodes, or if one of them is live itself: it then gets data through nodes of 0.1.6.
+    /// those nodes, or if one of them is live itself: it then gets data through nodes of 0.1.7.
     pub fn outdated_obstacle(&self, now: Instant) -> Option<String> {
         let mut outdated = self.refusals.0.lock().clone();
         outdated.retain(|(address, kind), (_, at)| {

@@ -1,4 +1,4 @@
-//! Keeps nodes of the releases before 0.1.6 from completing a handshake.
+//! Keeps nodes of the releases before 0.1.7 from completing a handshake.
 //!
 //! All releases have the same [`PROTOCOL`](super::PROTOCOL). Those after 0.1.4 name themselves in
 //! the body of their [`Hello`].
@@ -20,10 +20,7 @@ use crate::network::Writer;
 const RELEASE: u8 = 8;
 
 /// The oldest release that this one works with.
-const PREVIOUS: u8 = 6;
-
-/// The release in which a backup can make a loss of data permanent.
-const LOSES_DATA: u8 = 5;
+const PREVIOUS: u8 = 7;
 
 /// Sends this node's `Hello`.
 pub(super) async fn write_hello(
@@ -54,15 +51,13 @@ pub(super) fn compresses(local: &dyn Handshake, body: &[u8]) -> bool {
 /// it.
 pub(super) fn check(local: &dyn Handshake, hello: &Hello, body: &[u8]) -> Result<(), String> {
     let peer = hello.internode;
-    let way_out = "upgrade all nodes to 0.1.6 first, or stop all nodes and then upgrade them";
-    let refusal = match body.first() {
-        Some(PREVIOUS..) => None,
-        Some(&LOSES_DATA) => Some(format!(
-            "{peer} runs release 0.1.5: {way_out}. Take no backup before that; see \
-             docs/how-to/recover-from-0.1.5.md"
-        )),
-        _ => Some(format!("{peer} runs a release before 0.1.5: {way_out}")),
-    };
+    let is_supported = body.first().is_some_and(|release| *release >= PREVIOUS);
+    let refusal = (!is_supported).then(|| {
+        format!(
+            "{peer} runs a release before 0.1.7: upgrade all nodes to 0.1.7 first, or stop all \
+             nodes and then upgrade them; see docs/how-to/upgrade.md"
+        )
+    });
     local.checked_release(peer, refusal.as_deref());
     refusal.map_or(Ok(()), Err)
 }
