@@ -13,26 +13,8 @@ use schema::ClusterMetadata;
 
 use super::{Cluster, TRACKED_MAX};
 
-/// The keys of the features that all supported releases have. Release 0.1.6 still checks them.
-const BASE_KEYS: [&str; 17] = [
-    "spared",
-    "client_clocks",
-    "slices",
-    "trees",
-    "relays",
-    "runs",
-    "turns",
-    "encrypted_backups",
-    "stretches",
-    "newer_rows",
-    "views",
-    "waits",
-    "dead_runs",
-    "clock_probes",
-    "sick_disks",
-    "replica_claim",
-    "replacements",
-];
+/// A key that the previous release checks before it forwards a divisible write.
+const DIVISIBLE_KEY: &str = "divisible";
 
 /// The value of each announced key.
 const ANNOUNCED: &str = "1";
@@ -40,8 +22,6 @@ const ANNOUNCED: &str = "1";
 /// Something that the previous release does not support.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Feature {
-    /// Forwarded writes that the sender divides if they are refused for their size.
-    DivisibleWrites,
     /// Everything that release 0.1.8 adds.
     Release018,
 }
@@ -52,19 +32,18 @@ pub struct Features(u64);
 
 impl Feature {
     /// The features of this release.
-    pub const ALL: [Self; 2] = [Self::Release018, Self::DivisibleWrites];
+    pub const ALL: [Self; 1] = [Self::Release018];
 
     /// The gossip entries that this release announces. The features come first, because a node
     /// is live as soon as its first entry has arrived.
     pub fn gossip_entries() -> impl Iterator<Item = (&'static str, &'static str)> {
-        let keys = Self::ALL.map(Self::gossip_key).into_iter().chain(BASE_KEYS);
+        let keys = Self::ALL.map(Self::gossip_key).into_iter().chain([DIVISIBLE_KEY]);
         keys.map(|key| (key, ANNOUNCED))
     }
 
     /// The key that announces the feature. Released nodes read it, so it never changes.
     fn gossip_key(self) -> &'static str {
         match self {
-            Self::DivisibleWrites => "divisible",
             Self::Release018 => "0.1.8",
         }
     }
@@ -135,9 +114,18 @@ mod tests {
     use super::*;
     use crate::fixture::metadata_of;
 
+    /// The key of the previous release that a node still announces.
+    const PREVIOUS_KEYS: [&str; 1] = ["divisible"];
+
     /// Reads a gossip state that has these keys.
     fn announced(keys: &[&str]) -> Features {
         Features::from_gossip(|key| keys.contains(&key).then_some(ANNOUNCED))
+    }
+
+    #[test]
+    fn a_node_announces_its_release_first_and_then_what_the_previous_release_checks() {
+        let entries: Vec<_> = Feature::gossip_entries().collect();
+        assert_eq!(entries, [("0.1.8", "1"), ("divisible", "1")]);
     }
 
     #[test]
@@ -149,7 +137,8 @@ mod tests {
         for feature in Feature::ALL {
             assert!(!cluster.supports(peer, feature) && !cluster.any_member_lacks(feature));
         }
-        for (keys, is_supported) in [(&BASE_KEYS[..], false), (&current, true), (&BASE_KEYS, false)]
+        for (keys, is_supported) in
+            [(&PREVIOUS_KEYS[..], false), (&current, true), (&PREVIOUS_KEYS, false)]
         {
             cluster.note_features(peer, announced(keys));
             for feature in Feature::ALL {
@@ -167,7 +156,7 @@ mod tests {
         assert!(!cluster.all_support(&value, Feature::Release018));
         value.leaving.insert(member(2).host, schema::Leaving::Lost { accepts_loss: false });
         assert!(cluster.all_support(&value, Feature::Release018));
-        cluster.note_features(member(2).host, announced(&BASE_KEYS));
+        cluster.note_features(member(2).host, announced(&PREVIOUS_KEYS));
         assert!(!cluster.all_support(&value, Feature::Release018));
     }
 
@@ -175,7 +164,7 @@ mod tests {
     fn a_node_that_is_no_member_does_not_count() {
         let cluster = Cluster::new(member(1).host);
         cluster.install(Snapshot::new(metadata_of(&[member(1)], &[])).unwrap());
-        cluster.note_features(member(2).host, announced(&BASE_KEYS));
+        cluster.note_features(member(2).host, announced(&PREVIOUS_KEYS));
         assert!(!cluster.any_member_lacks(Feature::Release018));
     }
 }

@@ -18,7 +18,6 @@ use tokio::time::Instant;
 use types::Consistency;
 
 use super::{WriteOrigin, WriteRequest, wait_for_write};
-use crate::cluster::Feature;
 use crate::coord::Coordinator;
 use crate::coord::ack_count::AckCount;
 use crate::coord::drive::replica_error::ReplicaError;
@@ -52,7 +51,8 @@ enum ForwardedChange {
     Cells {
         operand: Bytes,
     },
-    /// A guarded or strict write, which has no context. It needs [`Feature::Release018`].
+    /// A guarded or strict write, which has no context. It needs
+    /// [`Feature::Release018`](crate::cluster::Feature::Release018).
     Checked {
         change: Change,
         now: i64,
@@ -169,10 +169,6 @@ impl Coordinator {
         for to in targets.filter(|host| *host != self.cluster.me()) {
             if stays_near && key_replica.is_none() && self.changes_level(plan, to) {
                 break;
-            }
-            // An earlier release would apply a write that is too large, and fail to replicate it.
-            if write.is_divisible && !self.cluster.supports(to, Feature::DivisibleWrites) {
-                return Some(Err(WriteError::TooLarge));
             }
             let request = PeerRequest::Write { level: write.level, as_stand_in };
             let body = Body::from_iter([body.clone()]);
