@@ -277,11 +277,11 @@ impl PeerHandler {
             PeerRequest::Probe { host } => self.probe(from, host, wait).await,
             PeerRequest::Hint { missed } => self.keep_hints(received.body, &missed).await,
             // No supported release sends these.
-            PeerRequest::Exchange { .. }
+            PeerRequest::Exchange
             | PeerRequest::Copy
-            | PeerRequest::Holding { .. }
-            | PeerRequest::RepairRows { .. }
-            | PeerRequest::CompareTables { .. } => Err(Refusal::NotReady),
+            | PeerRequest::Holding
+            | PeerRequest::RepairRows
+            | PeerRequest::CompareTables => Err(Refusal::NotReady),
             PeerRequest::Compare { created_us } => {
                 self.anti_entropy.answer(from.host, created_us, &received.body).await.map(exchanged)
             }
@@ -381,8 +381,8 @@ fn needs_membership(request: &PeerRequest) -> bool {
         | PeerRequest::Search
         | PeerRequest::ReadSelected(_)
         | PeerRequest::Hint { .. }
-        | PeerRequest::Exchange { .. }
-        | PeerRequest::CompareTables { .. }
+        | PeerRequest::Exchange
+        | PeerRequest::CompareTables
         | PeerRequest::Compare { .. }
         | PeerRequest::Turn(_)
         | PeerRequest::LoadRows { .. }
@@ -396,9 +396,9 @@ fn needs_membership(request: &PeerRequest) -> bool {
         | PeerRequest::HoldingStretches
         | PeerRequest::PurgeStretches { .. }
         | PeerRequest::CoveredRows
-        | PeerRequest::RepairRows { .. }
+        | PeerRequest::RepairRows
         | PeerRequest::HasHints { .. }
-        | PeerRequest::Holding { .. }
+        | PeerRequest::Holding
         | PeerRequest::Purge { .. }
         | PeerRequest::DropExpired { .. }
         | PeerRequest::PurgeCells { .. }

@@ -139,17 +139,8 @@ pub enum PeerRequest {
         /// The replicas that have missed the rows.
         missed: Vec<HostId>,
     },
-    /// Retired: an anti-entropy request. Retired requests are refused.
-    Exchange {
-        /// The table id.
-        table: u32,
-        /// The table epoch.
-        table_epoch: u32,
-        /// Whether the sender is fenced.
-        is_fenced: bool,
-        /// When the request was sent, by the sender's wall clock, in microseconds.
-        created_us: i64,
-    },
+    /// Retired. No supported release sends it, and it only keeps the later variants in position.
+    Exchange,
     /// Asks whether the node holds hints, and so possibly stand-in rows, in a ring partition.
     HasHints {
         /// The table id.
@@ -159,15 +150,8 @@ pub enum PeerRequest {
         /// The number of the ring partition.
         partition: u16,
     },
-    /// Retired in favor of [`PeerRequest::HoldingRows`].
-    Holding {
-        /// The table id.
-        table: u32,
-        /// The table epoch.
-        table_epoch: u32,
-        /// The number of the ring partition.
-        partition: u16,
-    },
+    /// Retired, like [`PeerRequest::Exchange`].
+    Holding,
     /// Purges the rows whose local digests match. Body: a `RowList` of keys and digests.
     Purge {
         /// When all replicas confirmed the rows, by the sender's wall clock, in microseconds.
@@ -178,16 +162,13 @@ pub enum PeerRequest {
     /// endian.
     Recall,
     /// Retired, like [`PeerRequest::Exchange`].
-    RepairRows {
-        /// When the sender read the rows, by its wall clock, in microseconds.
-        created_us: i64,
-    },
+    RepairRows,
     /// Fetches a stored trace.
     Trace {
         /// The trace's session id.
         session: Uuid,
     },
-    /// Retired: a backup in one step.
+    /// Retired, like [`PeerRequest::Exchange`].
     Copy,
     /// Stores a logged batch, and replays it unless the sender soon reports it complete. Body: the
     /// batch.
@@ -236,12 +217,7 @@ pub enum PeerRequest {
         may_abridge: bool,
     },
     /// Retired, like [`PeerRequest::Exchange`].
-    CompareTables {
-        /// Whether the sender is fenced.
-        is_fenced: bool,
-        /// When the request was sent, by the sender's wall clock, in microseconds.
-        created_us: i64,
-    },
+    CompareTables,
     /// Lists, deletes or reads the files of backups. Body: the order. The response is
     /// [`PeerAnswer::Copied`].
     BackupFiles,

@@ -22,11 +22,9 @@ pub enum ChangeError {
     /// The cluster is still being formed.
     #[error("{joined} of {needed} nodes have registered: keyspaces cannot be created yet")]
     NotFormed { joined: usize, needed: u32 },
-    /// Sent only by earlier releases, which could not change a keyspace's replication.
-    #[error(
-        "the replication of keyspace {keyspace} cannot be changed: its data would have to move"
-    )]
-    ReplicationFixed { keyspace: String },
+    /// Retired. No supported release sends it, and it only keeps the later variants in position.
+    #[error("the replication of a keyspace cannot be changed")]
+    ReplicationFixed,
     #[error(
         "Unrecognized strategy option {{{datacenter}}} passed to NetworkTopologyStrategy for keyspace \
          {keyspace}: no data center has that name"
@@ -89,12 +87,9 @@ pub enum ChangeError {
          use --accept-loss to continue with the remaining data"
     )]
     CopiesLost { keyspace: String, partitions: usize },
-    /// Like [`Self::Unsupported`]. Only nodes of an earlier release send this variant.
-    #[error(
-        "the node at {address} runs an earlier release: upgrade all nodes before you add or \
-         remove nodes or use newer schema features"
-    )]
-    OldRelease { address: std::net::SocketAddr },
+    /// Retired, like [`Self::ReplicationFixed`].
+    #[error("a node runs an unsupported release")]
+    OldRelease,
     #[error(
         "{under_way} topology changes are already in progress: run `starling status` to see what \
          they are waiting for"
