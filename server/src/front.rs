@@ -40,7 +40,6 @@ mod slices;
 mod slow;
 mod staleness;
 mod statement;
-mod statement_id;
 mod static_row;
 mod statistics;
 mod traced;

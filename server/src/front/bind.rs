@@ -11,14 +11,12 @@ use ring::HostId;
 use schema::access::Rights;
 use schema::{PeerMetadata, Snapshot};
 use sql::{BatchShape, Shape};
-use tokio::time::Instant;
 use wire::{Batch, BatchKind, ErrorKind, ErrorReply, QueryParams, Values};
 
 use super::Front;
 use super::memory::ConnectionMemory;
 use super::request::{InFlightRequest, RequestContext, StatementRequest};
 use super::statement::{KnownStatement, SentColumns, parse, unprepared};
-use super::statement_id::{Ids, StatementId, UnpreparedIds};
 use crate::cluster::Cluster;
 use crate::faults::plant;
 
@@ -44,11 +42,7 @@ impl Front {
         // planning.
         request.reserve(0, memory)?;
         let texts = Budget::of_plan();
-        let plan = self.plan(request, recent, &texts).inspect_err(|error| {
-            if let ErrorKind::Unprepared { id } = &error.kind {
-                recent.note_unprepared(id, self.parts.clock.now());
-            }
-        })?;
+        let plan = self.plan(request, recent, &texts)?;
         request.reserve(plan.bytes() + texts.spent(), memory)?;
         Ok(plan)
     }
@@ -253,7 +247,6 @@ pub(super) struct RecentStatements {
     statements: Vec<Arc<KnownStatement>>,
     next: usize,
     sent_columns: SentColumns,
-    unprepared: UnpreparedIds,
     /// Fault injection: the metadata of the connection's first request.
     first: Option<Arc<Snapshot>>,
 }
@@ -285,16 +278,6 @@ impl RecentStatements {
     /// Records that the response to a PREPARE has sent the statement's columns to the client.
     pub(super) fn note_prepared(&mut self, known: &KnownStatement) {
         self.sent_columns.note(known);
-    }
-
-    /// Records that the client was asked to prepare a statement again.
-    pub(super) fn note_unprepared(&mut self, id: &[u8], now: Instant) {
-        self.unprepared.note(id, now);
-    }
-
-    /// Returns the one of `ids` that the client was asked to prepare again, if any.
-    pub(super) fn take_unprepared(&mut self, ids: Ids, now: Instant) -> Option<StatementId> {
-        self.unprepared.take(ids, now)
     }
 
     /// Records that this connection sends changed result columns with the rows (protocol v5), so

@@ -26,10 +26,8 @@ impl Front {
         context.note_asked("Preparing CQL3 query", &prepare.text, None);
         let known = self.snapshot().and_then(|snapshot| {
             let keyspace = context.keyspace.as_ref();
-            let choose =
-                |ids| recent.take_unprepared(ids, self.parts.clock.now()).unwrap_or(ids.shared);
-            let (text, actor) = (&prepare.text, &context.actor);
-            let known = self.statements.prepare(text, keyspace, &snapshot, actor, choose)?;
+            let known =
+                self.statements.prepare(&prepare.text, keyspace, &snapshot, &context.actor)?;
             let prepared = known.under(&snapshot)?;
             recent.note_prepared(&known);
             Ok((known.id, prepared))

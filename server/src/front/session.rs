@@ -467,7 +467,6 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
                 self.answer(&reply);
             }
             Request::Execute(execute) if self.recent.is_outdated(&self.front, &execute.id) => {
-                self.recent.note_unprepared(&execute.id, self.front.parts.clock.now());
                 self.refuse(stream, &unprepared(&execute.id));
             }
             Request::Execute(execute) => {

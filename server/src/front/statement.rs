@@ -2,7 +2,8 @@
 //!
 //! A prepared statement keeps its syntax tree, and is planned again when the metadata epoch
 //! changes. Its id is derived from its keyspace, text and bind marker types, so it is the same on
-//! every node. If a statement is evicted, the driver prepares it again.
+//! every node. A statement whose table names are all qualified has no keyspace, so that `USE` does
+//! not change its id. If a statement is evicted, the driver prepares it again.
 //!
 //! Drivers cache the result columns from the PREPARE response. If the columns change, the statement
 //! must be prepared again. That is required once per connection, because the node cannot tell which
@@ -20,14 +21,16 @@ use moka::sync::Cache;
 use plan::{self, Prepared, prepared_id};
 use schema::Snapshot;
 use schema::access::{Actor, Stage};
-use sql::Shape;
+use sql::{BatchStatement, Shape, Statement};
 use wire::{ErrorKind, ErrorReply};
 
-use super::statement_id::{Ids, StatementId, is_qualified};
 use crate::memory::{LARGE_BYTES, MemoryUse};
 
 /// The maximum number of changed statements that one connection tracks.
 const SENT_COLUMNS_MAX: usize = 1_000;
+
+/// The id of a prepared statement.
+type StatementId = [u8; 16];
 
 /// A statement that was parsed and planned.
 #[derive(Debug)]
@@ -42,7 +45,7 @@ pub(super) struct KnownStatement {
     pub(super) keyspace: Option<Arc<str>>,
     /// The statement without its literals, for the statistics.
     pub(super) shape: Arc<Shape>,
-    syntax: sql::Statement,
+    syntax: Statement,
     prepared: ArcSwap<Prepared>,
     /// How often its result columns or bind markers have changed since this node cached it.
     changes: u32,
@@ -109,28 +112,22 @@ impl StatementCache {
         self.known.get(&StatementId::try_from(id).ok()?)
     }
 
-    /// Parses, plans and caches a statement. If it has two valid ids, `choose` picks one.
+    /// Parses, plans and caches a statement.
     pub(super) fn prepare(
         &self,
         text: &str,
-        mut keyspace: Option<&Arc<str>>,
+        keyspace: Option<&Arc<str>>,
         snapshot: &Snapshot,
         actor: &Actor,
-        choose: impl FnOnce(Ids) -> StatementId,
     ) -> Result<Arc<KnownStatement>, ErrorReply> {
         let syntax = parse(text)?;
         let prepared = plan::prepare(&syntax, keyspace.map(AsRef::as_ref), snapshot)?;
         let is_about_roles =
-            matches!(syntax, sql::Statement::Role(_)) && snapshot.value.access.stage != Stage::Open;
+            matches!(syntax, Statement::Role(_)) && snapshot.value.access.stage != Stage::Open;
         let types =
             if is_about_roles { Some(id_salt(snapshot, actor)) } else { prepared.marker_types() };
-        let mut id = prepared_id(keyspace.map(AsRef::as_ref), text, types.as_deref());
-        if keyspace.is_some() && is_qualified(&syntax) {
-            let shared = prepared_id(None, text, types.as_deref());
-            if choose(Ids { of_session: id, shared }) == shared {
-                (id, keyspace) = (shared, None);
-            }
-        }
+        let keyspace = keyspace.filter(|_| !is_qualified(&syntax));
+        let id = prepared_id(keyspace.map(AsRef::as_ref), text, types.as_deref());
         let (mut changes, mut marker_changes) = (0, 0);
         if let Some(known) = self.known.get(&id) {
             let before = known.prepared.load();
@@ -181,7 +178,7 @@ impl StatementCache {
         actor: &Actor,
     ) -> Result<Arc<Prepared>, ErrorReply> {
         let keyspace = known.keyspace.as_ref();
-        let renewed = self.prepare(&known.text, keyspace, snapshot, actor, |ids| ids.of_session)?;
+        let renewed = self.prepare(&known.text, keyspace, snapshot, actor)?;
         if renewed.id != known.id || renewed.marker_changes != known.marker_changes {
             return Err(unprepared(&known.id));
         }
@@ -236,12 +233,28 @@ fn id_salt(snapshot: &Snapshot, actor: &Actor) -> String {
     blake3::keyed_hash(&key, actor.role().unwrap_or_default().as_bytes()).to_string()
 }
 
+/// Whether a statement reads or writes rows and names the keyspace of each table.
+fn is_qualified(statement: &Statement) -> bool {
+    match statement {
+        Statement::Select(select) => select.table.keyspace.is_some(),
+        Statement::Insert(insert) => insert.table.keyspace.is_some(),
+        Statement::Update(update) => update.table.keyspace.is_some(),
+        Statement::Delete(delete) => delete.table.keyspace.is_some(),
+        Statement::Batch(batch) => batch.statements.iter().all(|statement| match statement {
+            BatchStatement::Insert(insert) => insert.table.keyspace.is_some(),
+            BatchStatement::Update(update) => update.table.keyspace.is_some(),
+            BatchStatement::Delete(delete) => delete.table.keyspace.is_some(),
+        }),
+        _ => false,
+    }
+}
+
 /// Returns the error that makes a driver prepare the statement again automatically.
 pub(super) fn unprepared(id: &[u8]) -> ErrorReply {
     ErrorKind::Unprepared { id: Bytes::copy_from_slice(id) }.into()
 }
 
 /// Parses one statement.
-pub(super) fn parse(text: &str) -> Result<sql::Statement, ErrorReply> {
+pub(super) fn parse(text: &str) -> Result<Statement, ErrorReply> {
     sql::parse(text).map_err(|error| ErrorReply::new(ErrorKind::Syntax, error.to_string()))
 }
