@@ -109,11 +109,8 @@ class Connections(unittest.TestCase):
         for host in f"{NODE}:", f"{NODE}:x", "[::1]:65536":
             self.assertRaisesRegex(ValueError, "invalid port", starling.connect, host)
 
-    def test_a_program_can_patch_the_session(self):
-        real = db.session
-        with mock.patch.object(db, "session") as patched:
-            self.assertIs(db.session, patched)
-        self.assertIs(db.session, real)
+    def test_the_session_cannot_be_replaced(self):
+        self.assertRaises(AttributeError, setattr, db, "session", None)
 
     def test_a_legacy_setting_breaks_no_call(self):
         with connect() as other:

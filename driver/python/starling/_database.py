@@ -24,21 +24,11 @@ class Database(AbstractContextManager["Database"]):
 
     def __init__(self, client: Client) -> None:
         self._client = client
-        self._assigned_session: Session | None = None
 
     @property
     def session(self) -> Session:
         """The session of cassandra-driver. The child of a fork has its own."""
-        return self._client.session if self._assigned_session is None else self._assigned_session
-
-    @session.setter
-    def session(self, session: Session) -> None:
-        """Replaces only this attribute, as a test's mock does. Requests keep their session."""
-        self._assigned_session = session
-
-    @session.deleter
-    def session(self) -> None:
-        self._assigned_session = None
+        return self._client.session
 
     @overload
     def table(self, name: str, /, **rules: Rule) -> Table: ...
