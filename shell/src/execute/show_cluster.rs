@@ -1,7 +1,7 @@
 //! SHOW EVENTS, SHOW HINTS, SHOW INDEXES and SHOW REPAIR, which cover all nodes.
 //!
 //! If the cluster-wide view cannot be read, they show the view of the connected node with a
-//! warning. So they do with an earlier release, and for a role that may read only that view.
+//! warning. For example, a role may be allowed to read only that view.
 
 use driver::{ExecuteError, Request, Row, ServerErrorKind};
 use serde_json::{Map, Value as Json};
@@ -20,7 +20,7 @@ const CLUSTER_HINTS: &str = "SELECT address, port, state, sum(pending) AS pendin
 const NODE_HINTS: &str = "SELECT address, port, state, pending, delivered, is_stuck, seconds_left \
     FROM system_views.hints";
 const INDEX_COLUMNS: &str = "keyspace_name, index_name, is_building, progress, entry_count";
-/// The columns that scripts get from SHOW REPAIR.
+/// The columns of SHOW REPAIR if it covers only the connected node.
 const REPAIR_COLUMNS: &str = "keyspace_name, table_name, address, port, partitions, complete, \
     oldest_seconds, differences, failure";
 const EVENTS: &str = "SELECT time, subject, description, seen_by FROM system_views.events";
@@ -60,12 +60,8 @@ impl Shell {
             let shown = self.show_pairs(&format!("{PAIRS}{clause}")).await;
             self.last = Some(table.map_or("SHOW REPAIR".into(), |it| format!("SHOW REPAIR {it}")));
             shown
-        } else if table.is_some() {
-            self.statement(&format!("{PAIRS}{clause}")).await
         } else {
-            self.statement(&of_node).await?;
-            note("these rows cover one node; system_views.cluster_repair covers all nodes");
-            return Ok(());
+            self.statement(&format!("{PAIRS}{clause}")).await
         };
         self.or_of_node(shown, &of_node).await
     }

@@ -58,7 +58,7 @@ fn a_difference_is_shown_until_a_repair_has_removed_it() -> Result<()> {
     let status = succeed_on(nodes[2], &["repair", "--status"])?.stdout;
     ensure!(status.ends_with("agree in 6 of 6 replica pairs\n"), "{status}");
 
-    scripts_get_the_released_rows_and_a_note(nodes[0])?;
+    scripts_get_the_pairs_of_all_tables(nodes[0])?;
     unknown_tables_are_refused(nodes[0])?;
     wait_joins_or_follows_a_running_round(nodes[0], &cluster.nodes()[2])?;
     cluster.finish()
@@ -84,14 +84,13 @@ fn partitions_with_rows(client: &mut Client) -> Result<Vec<usize>> {
     Ok(partitions)
 }
 
-fn scripts_get_the_released_rows_and_a_note(node: IpAddr) -> Result<()> {
+fn scripts_get_the_pairs_of_all_tables(node: IpAddr) -> Result<()> {
     let shown = succeed_on(node, &["shell", "--format", "csv", "-e", "SHOW REPAIR"])?;
     let lines: Vec<_> = shown.stdout.lines().collect();
-    let head = "keyspace_name,table_name,address,port,partitions,complete,oldest_seconds,\
-                differences,failure";
-    // Two tables with two peers each.
-    ensure!(lines.len() == 1 + 4 && lines[0] == head, "{shown:?}");
-    ensure!(shown.stderr.contains("cluster_repair covers all nodes"), "{shown:?}");
+    // Two tables with three pairs of replicas each.
+    ensure!(lines.len() == 1 + 6, "{shown:?}");
+    ensure!(lines[0].starts_with("keyspace_name,table_name,node,peer,"), "{shown:?}");
+    ensure!(lines[1..].iter().all(|line| line.contains(",agree,")), "{shown:?}");
     Ok(())
 }
 
