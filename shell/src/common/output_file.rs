@@ -64,11 +64,6 @@ impl OutputFile {
         Ok(Self { file, way: Way::Rename { partial, target } })
     }
 
-    /// Opens `path` itself, for content that an earlier release has begun there.
-    pub(crate) fn in_place(path: &Path) -> io::Result<Self> {
-        Ok(Self { file: File::options().write(true).open(path)?, way: Way::Direct })
-    }
-
     /// Whether the content is in a partial file, which [`Self::reopen`] finds.
     pub(crate) fn is_partial(&self) -> bool {
         matches!(self.way, Way::Rename { .. })

@@ -158,8 +158,8 @@ impl Dialect {
         }
     }
 
-    /// Describes the dialect for a state file. Earlier releases wrote the same text, so their
-    /// interrupted commands can be resumed.
+    /// Describes the dialect for a state file. If this text changes, a COPY that the last release
+    /// began cannot be resumed.
     pub(super) fn identity(&self) -> String {
         let Self { style, delimiter, quote, escape, null, booleans, literals, trims, .. } = self;
         let trimmed = if *trims { " trimmed" } else { "" };

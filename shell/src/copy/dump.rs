@@ -117,22 +117,21 @@ impl Dump {
     ) -> Result<(Out, Checkpoint), CopyError> {
         let name = path.clone();
         let of_file = of_file(&name);
-        // The target's own state file is that of an import, or of an export of an earlier release.
         let of_target = CopyState::beside(&path, identity.clone());
         let state = CopyState::beside(&partial_of(&path), identity).of_data(table, &[]);
         let resumes = copy.options.resume == Some(true);
         let load = |state: &CopyState<Checkpoint>| if resumes { state.load() } else { Ok(None) };
-        let (opened, state, mark) = if let Some(mark) = load(&state)? {
-            (OutputFile::reopen(&path), state, mark)
-        } else if let Some(mark) = load(&of_target)? {
-            (OutputFile::in_place(&path), of_target, mark)
-        } else {
+        let Some(mark) = load(&state)? else {
+            // Only an old release has kept the checkpoint of an export beside the target.
+            if load(&of_target)?.is_some() {
+                return Err(of_target.too_old());
+            }
             let output = OutputFile::create(&path).map_err(&of_file)?;
             let state = output.is_partial().then_some(state);
             state.as_ref().map_or(Ok(()), CopyState::remove)?;
             return Ok((Out::File { output, path, state }, begin));
         };
-        let mut output = opened.map_err(|error| match error.kind() {
+        let mut output = OutputFile::reopen(&path).map_err(|error| match error.kind() {
             io::ErrorKind::NotFound => state.other("the unfinished file is missing".to_owned()),
             _ => of_file(error),
         })?;

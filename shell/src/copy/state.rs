@@ -28,9 +28,7 @@ const SUFFIX: &str = ".copystate";
 /// Whether a file has the name of a state file, of its lock or of an unfinished export.
 pub(super) fn is_state_file(path: &Path) -> bool {
     let name = path.to_string_lossy();
-    // A killed COPY of an earlier release may have left a `.next`.
-    name.trim_end_matches(LOCK_SUFFIX).trim_end_matches(".next").ends_with(SUFFIX)
-        || name.ends_with(PARTIAL_SUFFIX)
+    name.trim_end_matches(LOCK_SUFFIX).ends_with(SUFFIX) || name.ends_with(PARTIAL_SUFFIX)
 }
 
 /// Whether no state file can be created for a COPY of `file`.
@@ -62,7 +60,7 @@ struct Content<M> {
     version: u32,
     copy: String,
     mark: M,
-    /// Earlier releases did not store it.
+    /// A file without it is too old to resume.
     data: Option<DataVersions>,
 }
 
@@ -94,13 +92,13 @@ impl<M: Serialize + DeserializeOwned> CopyState<M> {
     /// Loads the checkpoint, if there is one.
     pub(super) fn load(&self) -> Result<Option<M>, CopyError> {
         let Some(state) = self.file.load().map_err(|it| self.failed(it))? else { return Ok(None) };
+        let Some(then) = state.data else { return Err(self.too_old()) };
         if state.version != VERSION {
             return Err(self.other(format!("it has version {}", state.version)));
         }
         if state.copy != self.copy {
             return Err(self.other(format!("it was written by COPY {}", state.copy)));
         }
-        let then = state.data.unwrap_or(self.data);
         if then.truncations < self.data.truncations {
             let why = "the table was truncated since. Use RESUME = false to start over";
             return Err(self.other(why.to_owned()));
@@ -164,6 +162,13 @@ impl<M: Serialize + DeserializeOwned> CopyState<M> {
         self.file.remove().map_err(|it| self.failed(it))
     }
 
+    /// Refuses a checkpoint that this release cannot resume.
+    pub(super) fn too_old(&self) -> CopyError {
+        let why = "an old release began that COPY. Delete this file, and start over with \
+                   RESUME = false";
+        self.other(why.to_owned())
+    }
+
     pub(super) fn other(&self, why: String) -> CopyError {
         CopyError::State { state: self.shown(), why }
     }
@@ -210,5 +215,20 @@ mod tests {
         state.remove().unwrap();
         drop(state);
         assert_eq!(directory.path().read_dir().unwrap().count(), 0);
+    }
+
+    #[test]
+    fn a_checkpoint_of_the_last_release_is_resumed_and_an_old_one_is_refused() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("t.csv.copystate");
+        let mut state = CopyState::<u64>::beside(&directory.path().join("t.csv"), "c".to_owned());
+        let last = r#"{"version":2,"copy":"c","mark":7,"data":{"truncations":0,"inputs":0}}"#;
+        std::fs::write(&path, last).unwrap();
+        assert_eq!(state.load().unwrap(), Some(7));
+        std::fs::write(&path, r#"{"version":2,"copy":"c","mark":7}"#).unwrap();
+        let error = state.load().unwrap_err().to_string();
+        assert!(error.ends_with("start over with RESUME = false"), "{error}");
+        assert_eq!(state.resume(Some(false)).unwrap(), None);
+        assert!(!path.exists());
     }
 }

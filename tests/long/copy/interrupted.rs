@@ -73,6 +73,20 @@ fn an_import_does_not_silently_skip_rows_that_were_changed_or_truncated() -> Res
 }
 
 #[test]
+fn an_export_that_an_old_release_began_is_refused_and_can_start_over() -> Result<()> {
+    let place = Place::new("copy-old", &["CREATE TABLE app.t (k int PRIMARY KEY)"])?;
+    let old = r#"{"version":2,"copy":"TO app.t","mark":{"token":5,"bytes":2,"rows":1}}"#;
+    place.write("rows.csv.copystate", old)?;
+    place.write("rows.csv", "1\n")?;
+    let said = place.fail("COPY app.t TO 'rows.csv' WITH RESUME = true")?;
+    ensure!(said.contains("rows.csv.copystate") && said.contains("RESUME = false"), "{said}");
+    assert_eq!(place.read("rows.csv")?, "1\n");
+    place.run("COPY app.t TO 'rows.csv' WITH RESUME = false")?;
+    assert_eq!(place.read("rows.csv")?, "");
+    place.finish()
+}
+
+#[test]
 fn a_dump_that_is_killed_and_one_that_is_interrupted_end_as_one_file() -> Result<()> {
     let place = Place::new("copy-kill-dump", &[&create("t", "siblings")])?;
     place.write("source.csv", &siblings(20_000))?;
