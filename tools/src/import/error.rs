@@ -65,7 +65,10 @@ pub(super) enum ImportError {
     Differences { differences: usize },
     #[error("another import uses {}: wait for it, or give another --state-file", path.display())]
     StateInUse { path: PathBuf },
-    #[error("the state file {} is damaged: {why}; delete it to start over", path.display())]
+    #[error(
+        "the state file {} is damaged or from another release: {why}; delete it to start over",
+        path.display()
+    )]
     StateDamaged { path: PathBuf, why: String },
     #[error("cannot use the state file {}: {error}; give another --state-file", path.display())]
     StateFile { path: PathBuf, error: io::Error },

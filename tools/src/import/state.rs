@@ -57,11 +57,8 @@ pub(super) struct Checkpoint {
     pub(super) rest: TokenRange,
     pub(super) tally: Tally,
     /// How often the target table had been truncated when the pass began.
-    #[serde(default)]
     pub(super) truncations: u32,
-    /// Release 0.1.4 has not stored it.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    origin: Option<Origin>,
+    origin: Origin,
 }
 
 /// A token range whose rows are written up to a paging state of the source.
@@ -73,7 +70,6 @@ pub(super) struct OpenRange {
 
 /// Counts of rows, for the summary.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
 pub(super) struct Tally {
     pub(super) rows: u64,
     /// These are not counted in `rows`.
@@ -103,24 +99,22 @@ impl ImportState {
 
     /// Returns the checkpoint of a pass that has not begun.
     pub(super) fn start(&self, truncations: u32) -> Checkpoint {
-        let origin = Some(self.origin.clone());
         Checkpoint {
             open: Vec::new(),
             rest: TokenRange::RING,
             tally: Tally::default(),
             truncations,
-            origin,
+            origin: self.origin.clone(),
         }
     }
 
     /// Returns the checkpoint that this command has left for a pass, or why a stored one is unfit.
     pub(super) fn checkpoint(&self, pass: &str) -> Result<Option<&Checkpoint>, String> {
         let stored = self.content.passes.get(&format!("{pass} {}", self.options));
-        let other = match stored.and_then(|it| it.origin.as_ref()) {
+        let other = match stored.map(|checkpoint| &checkpoint.origin) {
             Some(it) if it.source.is_disjoint(&self.origin.source) => "from another source",
             Some(it) if it.target.is_disjoint(&self.origin.target) => "into another target",
             Some(_) => return Ok(stored),
-            None if self.content.passes.contains_key(pass) => "by an earlier release",
             None if self.content.passes.keys().any(|it| it.starts_with(pass)) => {
                 "with other options"
             }
@@ -131,10 +125,7 @@ impl ImportState {
 
     /// Says that a pass continues at a checkpoint, which may be long abandoned.
     pub(super) fn announce(&self, layout: &Layout, checkpoint: &Checkpoint) {
-        let began = checkpoint
-            .origin
-            .as_ref()
-            .and_then(|it| DateTime::from_timestamp(it.began_us / 1_000_000, 0));
+        let began = DateTime::from_timestamp(checkpoint.origin.began_us / 1_000_000, 0);
         say(&format!(
             "warning: {}: resuming the import of {}, which skips later changes of the {} that it \
              has copied; to copy all rows, delete {}",
@@ -278,16 +269,25 @@ mod tests {
     }
 
     #[test]
+    fn the_file_of_an_old_release_is_refused_with_the_way_out() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("state");
+        fs::write(&path, RELEASED).unwrap();
+        let error = open(&path, ["a", "t", "ONE"]).err().unwrap().to_string();
+        assert!(error.contains("is damaged or from another release"), "{error}");
+        assert!(error.ends_with("delete it to start over"), "{error}");
+    }
+
+    #[test]
     fn the_checkpoint_of_another_import_is_not_used_and_ends_with_the_pass() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("state");
-        for (content, run, why) in [
-            (GOLDEN, ["c", "t", "ONE"], "from another source"),
-            (GOLDEN, ["a", "u", "ONE"], "into another target"),
-            (GOLDEN, ["a", "t", "ALL"], "with other options"),
-            (RELEASED, ["a", "t", "ONE"], "by an earlier release"),
+        for (run, why) in [
+            (["c", "t", "ONE"], "from another source"),
+            (["a", "u", "ONE"], "into another target"),
+            (["a", "t", "ALL"], "with other options"),
         ] {
-            fs::write(&path, content).unwrap();
+            fs::write(&path, GOLDEN).unwrap();
             let mut state = open(&path, run).unwrap();
             assert!(state.checkpoint("other").unwrap_err().ends_with(why), "{why}");
             state.store("other", state.start(0)).unwrap();
