@@ -31,8 +31,6 @@ pub(crate) enum ShellError {
     NoPlayground,
     #[error(transparent)]
     Node(#[from] NodeError),
-    #[error("the connected node keeps no statistics: upgrade it, or connect to an upgraded node")]
-    NoStatistics,
     #[error("there is no node {number}: give HOST[:PORT], or a number that \\node lists")]
     UnknownNode { number: usize },
     #[error(

@@ -37,7 +37,7 @@ impl Shell {
         }
         let [keyspace, table, key] =
             [keyspace, table.name.text, terms(key).join(", ")].map(Value::Text);
-        // With `*`, the layout gets the column `name` from the releases that have it.
+        // With `*`, the layout also gets the column `name`.
         let columns = if self.format == Format::Table { "*" } else { COLUMNS };
         let select = format!(
             "SELECT {columns} FROM system_views.replicas \

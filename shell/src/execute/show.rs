@@ -4,7 +4,7 @@ use driver::{ConflictMode, KeyColumn, Request};
 use sql::{Name, Qualified};
 use types::{CqlType, Value};
 
-use super::statement::{Showing, is_invalid, report_metadata};
+use super::statement::{Showing, report_metadata};
 use super::{Shell, ShellError};
 use crate::command::{Show, terms, unquoted};
 
@@ -87,15 +87,8 @@ impl Shell {
             return self.statement(&format!("SELECT {selectors} {row}")).await;
         };
         let row = row_clauses(&table, &found.key, key).map_err(refuse)?;
-        if self.is_for_people() {
-            let text = format!("SELECT *, writedot(), version_vector() {row}");
-            match self.statement_as(&text, Showing::Versions).await {
-                // The coordinator may run an earlier release, without these functions.
-                Err(ShellError::Execute(error)) if is_invalid(&error) => {}
-                shown => return shown,
-            }
-        }
-        self.statement_as(&format!("SELECT * {row}"), Showing::Versions).await
+        let selectors = if self.is_for_people() { "*, writedot(), version_vector()" } else { "*" };
+        self.statement_as(&format!("SELECT {selectors} {row}"), Showing::Versions).await
     }
 
     /// Returns the selectors for all columns and their conflicts, and the primary key. Returns

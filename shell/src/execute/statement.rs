@@ -338,7 +338,6 @@ impl Shell {
         if !self.is_for_people() {
             return Vec::new();
         }
-        // Earlier releases lack some of the columns.
         let request = Request::from("SELECT * FROM system_views.nodes").idempotent();
         self.session.execute(request).await.map(|answer| answer.rows).unwrap_or_default()
     }

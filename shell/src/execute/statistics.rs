@@ -4,7 +4,7 @@
 
 use std::cmp::Reverse;
 
-use driver::{ExecuteError, Request, Row, ServerErrorKind};
+use driver::{Request, Row};
 use types::Value;
 
 use super::statement::report_metadata;
@@ -52,15 +52,7 @@ impl Shell {
         period: &str,
     ) -> Result<(), ShellError> {
         let select = format!("SELECT {columns} FROM system_views.{view}{clause}");
-        let answer = match self.session.execute(Request::from(&*select).idempotent()).await {
-            Err(ExecuteError::Server(error))
-                if matches!(error.kind, ServerErrorKind::Invalid)
-                    && error.message.contains(view) =>
-            {
-                return Err(ShellError::NoStatistics);
-            }
-            answer => answer?,
-        };
+        let answer = self.session.execute(Request::from(&*select).idempotent()).await?;
         report_metadata(&answer, &mut self.home);
         let is_recent = |row: &&Row| sum(row, &["calls", "reads", "writes"]) > 0.0;
         let mut rows: Vec<_> = answer.rows.iter().filter(is_recent).collect();
