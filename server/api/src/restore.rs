@@ -19,8 +19,7 @@ pub struct RestoreTargets {
     #[serde(default)]
     pub warnings: Vec<String>,
     /// The ids of the target tables that may already have rows or tombstones.
-    #[serde(default)]
-    pub occupied: Option<Vec<u32>>,
+    pub occupied: Vec<u32>,
 }
 
 /// A table in the backup, and the target table for its rows.

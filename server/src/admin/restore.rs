@@ -96,7 +96,7 @@ async fn begin(
             note_event(&state, &RestoreTarget::subject(&tables), "restore started".to_owned());
             let existing = tables.iter().filter(|it| it.table < first_new);
             let existing = existing.map(|it| (it.table, it.epoch)).collect();
-            let occupied = Some(occupied(&state, existing).await);
+            let occupied = occupied(&state, existing).await;
             let plan = RestoreTargets { cluster_id, tables, warnings, occupied };
             (Extension(Effect(effect)), Json(plan)).into_response()
         }

@@ -27,7 +27,7 @@ async fn connect(address: &str) -> Option<TcpStream> {
 }
 
 /// Returns the CPU seconds that the node has used since it started. Returns `None` if its admin
-/// port does not respond, or if its release lacks the metric.
+/// port does not respond, or has no such metric.
 pub(crate) fn cpu_seconds(address: &str, access: &Access) -> Option<f64> {
     let node = AdminArgs::new(address.parse().ok()?, access.clone());
     read(&Answer::get(&node, "/metrics").ok()?.into_text())

@@ -44,8 +44,7 @@ pub fn hints(args: &HintsArgs) -> Exit {
     ended(Answer::get(&admin, path).and_then(|answer| answer.text(&admin, text)))
 }
 
-const ONLY_LOCAL: &str =
-    "The result covers only this node, which runs an earlier release or has not joined a cluster";
+const ONLY_LOCAL: &str = "The result covers only this node, which has not joined a cluster";
 
 /// Formats the hints, or the line `if_none` if there are none.
 fn layout(hints: &Hints, if_none: &str) -> String {

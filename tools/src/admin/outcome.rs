@@ -1,6 +1,6 @@
 //! Tells the contacted node how a backup or a restore has ended, for its events and metrics.
 //!
-//! Errors are ignored: the node may be down, or of a release without these routes.
+//! Errors are ignored, because the node may be down.
 
 use std::fmt::Display;
 use std::time::Duration;

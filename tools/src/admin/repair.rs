@@ -137,9 +137,7 @@ fn wait(args: &RepairArgs, id: u64) -> Result<(Round, String), AdminError> {
             answer => answer?,
         };
         let (reported, text): (RepairStatus, String) = answer.read_as()?;
-        // An earlier release ignores the id and sends its last round.
-        let round = reported.round.filter(|round| round.id == id);
-        let Some(round) = round else {
+        let Some(round) = reported.round else {
             return Err(Answer::gone(&args.admin, GONE));
         };
         if round.is_done {

@@ -31,7 +31,7 @@ pub(super) fn next_step(members: &[Keys<'_>]) -> Option<String> {
     if let Some(new) = kept.iter().find(|id| kept.len() == 1 || is_new(id)) {
         return step_towards(members, new);
     }
-    // Earlier releases report no marks, and a file that was edited by hand has none.
+    // A file that was edited by hand has no marks.
     let (spare, used) =
         (all.iter().copied().min_by_key(users)?, all.iter().copied().max_by_key(users)?);
     let (if_new, if_old) = (step_towards(members, spare)?, step_towards(members, used)?);

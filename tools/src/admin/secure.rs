@@ -79,8 +79,7 @@ pub(crate) fn cut_off_by(host: &Host, access: Access, secrets: &SecretFile) -> O
 const ADMITTED: &str = "These members are admitted. Check that you know each one, because any node \
                         could join\nthe open cluster.\n\n";
 
-const UNCHECKED: &str = "its keys and certificates were not checked: it or the asked node runs an \
-                         earlier release, or it did not report in time";
+const UNCHECKED: &str = "its keys and certificates were not checked: it did not report in time";
 
 const RESET: &str =
     "admin is a superuser again, with the password that `starling secret password` prints\n";

@@ -120,8 +120,7 @@ fn findings(status: &Status) -> Vec<String> {
     lines.chain(status.moves.iter().chain(&status.advice).cloned()).collect()
 }
 
-/// Returns a line for each release with the nodes that run it. There are none if the contacted
-/// node does not report releases.
+/// Returns a line for each release with the nodes that run it.
 fn releases(status: &Status) -> Vec<String> {
     let mut nodes: BTreeMap<Option<&str>, Vec<&str>> = BTreeMap::new();
     for member in &status.members {

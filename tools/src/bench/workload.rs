@@ -159,8 +159,7 @@ impl Tables {
     /// Creates any missing tables and prepares the statements. With `plain`, creates only
     /// standard CQL tables.
     ///
-    /// The merge table and the counter table are created only for their workloads, because a
-    /// cluster with older nodes refuses them.
+    /// The merge table and the counter table are created only for their workloads.
     pub(super) async fn prepare(
         session: Session,
         workloads: &[Workload],

@@ -22,7 +22,6 @@ pub(super) struct PositionFile(StateFile<Content>);
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Progress {
     pub(super) snapshot: Snapshot,
-    /// Release 0.1.4 ignores this field and the next, and does not write them.
     pub(super) output: Option<Destination>,
     /// The size of the file of `--output`.
     pub(super) output_bytes: Option<u64>,

@@ -139,7 +139,7 @@ pub(super) fn release(export: &Export, admin: &AdminArgs) {
     let _ = Answer::post(admin, "/api/backup/export/release", &lease(export));
 }
 
-/// Reports a backup of all members for the nodes' metrics. Earlier releases refuse this.
+/// Reports a backup of all members for the nodes' metrics.
 pub(super) fn report_success(export: &Export, admin: &AdminArgs) {
     if export.parts.len() >= member_count(export) {
         let success = json!({ "taken_us": taken_us(export) });

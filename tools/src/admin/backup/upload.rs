@@ -99,13 +99,7 @@ fn start(
         body = json!([body, key]);
     }
     let (path, body) = ("/api/backup/export/upload", body.to_string());
-    match retry(PATIENCE, || Answer::post_bytes(admin, path, &query, &[], body.as_bytes())) {
-        Err(AdminError::Refused { node, message }) if message.contains("field `encrypted`") => {
-            let message = "its release cannot encrypt backups: upgrade it first".to_owned();
-            Err(AdminError::Refused { node, message })
-        }
-        started => started.map(drop),
-    }
+    retry(PATIENCE, || Answer::post_bytes(admin, path, &query, &[], body.as_bytes())).map(drop)
 }
 
 /// Waits until all nodes have uploaded their parts. A node that has finished may then restart.

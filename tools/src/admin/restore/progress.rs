@@ -23,7 +23,6 @@ pub(super) struct Progress {
     /// The URL of the object store and the name of the backup, if it is in one.
     pub(super) remote: Option<(String, String)>,
     /// The reason for each table that was left out.
-    #[serde(default)]
     pub(super) refusals: Vec<String>,
 }
 
@@ -40,7 +39,7 @@ impl Progress {
             return Ok(false);
         }
         for to in &self.tables {
-            // Every release refuses an empty chunk for a table epoch that has ended.
+            // The node refuses an empty chunk for a table epoch that has ended.
             let query = [("table", to.table.to_string()), ("epoch", to.epoch.to_string())];
             match Answer::post_bytes(admin, "/api/restore/rows", &query, &[], &[]) {
                 Err(AdminError::Refused { .. }) => return Ok(false),

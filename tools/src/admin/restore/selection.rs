@@ -1,7 +1,7 @@
 //! The names in `--keyspace`, `--table` and `--into`.
 //!
-//! A name may be in double quotes, as in CQL. Scripts for earlier releases write names with capitals
-//! without quotes. Such a name is therefore folded to lower case only if the backup lacks it.
+//! A name may be in double quotes, as in CQL. A name without quotes is folded to lower case only if
+//! the backup lacks it as written.
 
 use super::super::warn;
 

@@ -62,7 +62,7 @@ impl RestoreArgs {
         };
         targets.tables.sort_by_cached_key(place);
         warn(&targets.warnings);
-        let occupied = targets.occupied.as_deref();
+        let occupied = &targets.occupied;
         if let Some([before, _]) = &merge_warnings(targets.tables.iter(), occupied) {
             note(before);
         }
@@ -220,11 +220,9 @@ fn check(
 /// Returns what to say before and after a restore into tables that have data.
 fn merge_warnings<'a>(
     tables: impl Iterator<Item = &'a RestoreTarget>,
-    occupied: Option<&[u32]>,
+    occupied: &[u32],
 ) -> Option<[String; 2]> {
-    // A node of an earlier release reports only which tables are the original ones.
-    let has_data =
-        |it: &&RestoreTarget| occupied.map_or(it.lives_on, |ids| ids.contains(&it.table));
+    let has_data = |target: &&RestoreTarget| occupied.contains(&target.table);
     let names: Vec<_> = tables.filter(has_data).map(|it| it.into.as_str()).collect();
     let names = Some(names.join(", ")).filter(|names| !names.is_empty())?;
     let advice = "To get such rows back, restore under another name with --into, or TRUNCATE the \
