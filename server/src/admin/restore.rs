@@ -65,7 +65,7 @@ pub(super) fn routes() -> Router<AdminState> {
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Tables {
-    /// Nodes of earlier releases need it. This one checks the age with each page of rows.
+    /// The command sends it for nodes of 0.1.7. This node checks the age with each page of rows.
     #[serde(rename = "taken_us")]
     _taken_us: i64,
     keyspace: Option<String>,
@@ -85,9 +85,17 @@ async fn begin(
     };
     let Tables { keyspace, table, into, .. } = wanted;
     let selection = Selection { keyspace, table, into };
-    let can_renumber = headers.contains_key(RENUMBERS);
     let first_new = state.cluster.snapshot().map_or(0, |it| it.value.schema.next_table);
-    match state.restore.begin(&stored, &selection, can_renumber).await {
+    match state.restore.begin(&stored, &selection).await {
+        // Such a sender would store values under the ids of other columns.
+        Ok(plan)
+            if !headers.contains_key(RENUMBERS)
+                && plan.tables.iter().any(|table| table.columns.is_some()) =>
+        {
+            let refusal = "a table has other column ids than in the backup: use a newer \
+                           `starling restore`\n";
+            (StatusCode::CONFLICT, refusal).into_response()
+        }
         Ok(RestorePlan { tables, warnings }) => {
             let cluster_id = state.status().cluster_id;
             let names =

@@ -97,9 +97,6 @@ pub enum RestoreError {
          another table with --into"
     )]
     SchemaMismatch { into: String, why: SchemaMismatch },
-    /// The rows need other column ids, and the sender is of a release that cannot renumber them.
-    #[error("table {into} has other column ids than in the backup: use a newer `starling restore`")]
-    CannotRenumber { into: String },
     /// An existing user-defined type is incompatible with the backup.
     #[error(
         "type {kind} has other fields than in the backup. Drop it, or restore into another \
@@ -142,9 +139,7 @@ impl Restore {
     }
 
     /// Ensures that the target tables of a restore exist. `stored` is the cluster metadata in the
-    /// backup. `can_renumber` tells whether the sender obeys [`RestoreTarget::columns`]. A sender
-    /// that does not also ignores the warnings, so the node logs them and keeps the replication of
-    /// the backup.
+    /// backup.
     ///
     /// # Errors
     /// [`RestoreError`]. If an existing table is incompatible, nothing has been created.
@@ -152,21 +147,18 @@ impl Restore {
         &self,
         stored: &ClusterMetadata,
         selection: &Selection,
-        can_renumber: bool,
     ) -> Result<RestorePlan, RestoreError> {
         let wanted = selection.tables(stored, self.parts.is_reserved)?;
         let target_in = |now: &Snapshot, (table, into): &(Table, Table)| {
             let Some(there) = now.table(&into.keyspace, &into.name) else { return Ok(None) };
-            let target = target(now, stored, table, there, can_renumber)?;
+            let target = target(now, stored, table, there)?;
             let warning = lost_columns(table, there).filter(|_| target.columns.is_none());
             Ok::<_, RestoreError>(Some((target, warning)))
         };
         let now = self.snapshot()?;
         wanted.iter().try_for_each(|tables| target_in(&now, tables).map(drop))?;
         let me = self.parts.cluster.me();
-        let replication = |strategy: &Strategy| {
-            if can_renumber { adapt(strategy, &now.value, me) } else { strategy.clone() }
-        };
+        let replication = |strategy: &Strategy| adapt(strategy, &now.value, me);
         let SchemaChanges { changes, mut warnings } =
             selection.schema_changes(stored, &wanted, &now, replication)?;
         log(&warnings);
@@ -283,7 +275,6 @@ fn target(
     stored: &ClusterMetadata,
     table: &Table,
     there: &Table,
-    can_renumber: bool,
 ) -> Result<RestoreTarget, RestoreError> {
     let into = there.full_name();
     let is_same = now.value.cluster_id == stored.cluster_id && there.id == table.id;
@@ -291,9 +282,8 @@ fn target(
     // A table never reuses a column id, so it always accepts its own rows as they are. Until it is
     // truncated, it has the same versions, and renumbered ones would appear beside them.
     let columns = match there.match_columns(table) {
-        Ok(columns) if is_same => columns.filter(|_| can_renumber && !lives_on),
+        Ok(columns) if is_same => columns.filter(|_| !lives_on),
         Err(_) if is_same => None,
-        Ok(Some(_)) if !can_renumber => return Err(RestoreError::CannotRenumber { into }),
         Ok(columns) => columns,
         Err(why) => return Err(RestoreError::SchemaMismatch { into, why }),
     };
@@ -411,11 +401,10 @@ pub(super) mod tests {
         let alter = |alteration| alter_table("t", alteration);
         let (stored, v) = (stored(), "v".to_owned());
         let table = &stored.schema.keyspaces["app"].tables["t"];
-        for (ty, epoch, can_renumber, columns) in [
-            (CqlType::Text, 1, true, Some(schema::ColumnIds::from([(2, 3)]))),
-            (CqlType::Text, 1, false, None),
-            (CqlType::Text, 0, true, None),
-            (CqlType::Int, 1, true, None),
+        for (ty, epoch, columns) in [
+            (CqlType::Text, 1, Some(schema::ColumnIds::from([(2, 3)]))),
+            (CqlType::Text, 0, None),
+            (CqlType::Int, 1, None),
         ] {
             let added = vec![(v.clone(), ColumnKind::Regular, ty)];
             let changes = [
@@ -424,7 +413,7 @@ pub(super) mod tests {
             ];
             let now = Snapshot::new(after(stored.clone(), &changes)).unwrap();
             let there = Table { epoch, ..now.value.schema.keyspaces["app"].tables["t"].clone() };
-            let target = target(&now, &stored, table, &there, can_renumber).unwrap();
+            let target = target(&now, &stored, table, &there).unwrap();
             assert_eq!(target.columns, columns);
             assert!(lost_columns(table, &there).unwrap().contains("not restored: v."));
         }
