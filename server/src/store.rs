@@ -78,8 +78,6 @@ pub struct OpenStore {
     pub peer_mark: Arc<PeerMark>,
     /// The source of its actors.
     writer: Writer,
-    /// The engine's sequence number before this run's first commit.
-    pub first_sequence: u64,
     /// The same object as `engine`, if that has a cache.
     cache: Option<Arc<RowCache>>,
 }
@@ -162,7 +160,7 @@ fn boot(
     let writer = Writer::boot(engine.as_ref(), identity.store_identity(), first_sequence, fresh());
     let writer = writer.map_err(|error| explain(error.into()))?;
     let peer_mark = Arc::new(peer_mark);
-    Ok(OpenStore { engine, identity, peer_mark, writer, first_sequence, cache: None })
+    Ok(OpenStore { engine, identity, peer_mark, writer, cache: None })
 }
 
 #[cfg(test)]

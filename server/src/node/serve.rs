@@ -150,7 +150,7 @@ async fn serve(
     leave: impl Future<Output = ()>,
 ) -> anyhow::Result<Ended> {
     let listeners = Listeners::bind(&config, &environment, initializer).await?;
-    let (threads, first_sequence) = (environment.threads.clone(), opened.first_sequence);
+    let threads = environment.threads.clone();
     let (parts, queued, commit_loop) = NodeParts::new(config, version, opened, environment)?;
     let mut committing = CommitLoopHandle::start(commit_loop, Arc::clone(&parts.engine), threads)?;
     parts.metadata_cache.load(&parts.engine).context("cannot read the metadata on disk")?;
@@ -167,7 +167,7 @@ async fn serve(
         host = %store_identity.host, store = %store_identity.store, origin = ?store_identity.origin,
         epoch = parts.cluster.epoch(), version, "started"
     );
-    parts.anti_entropy.resume(first_sequence);
+    parts.anti_entropy.resume();
     let front = parts.front();
     let (refuse, refused) = oneshot::channel();
     let mut jobs = parts.start(&front, queued, listeners, refuse)?;

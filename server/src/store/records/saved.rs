@@ -1,31 +1,16 @@
 //! The state of background work that outlasts a restart. Losing it only repeats some work.
 //!
 //! ```text
-//! local: "journal/1" -> store id, sequence number, the journal of 0.1.4 (postcard)
-//!        "pass/1"    -> the start and the position of the daily pass    (postcard)
+//! local: "pass/1" -> the start and the position of the daily pass (postcard)
 //! ```
 
 use bytes::Bytes;
-use repair::compare::Span;
-use repair::journal::Changes;
-use ring::{HostId, StoreId};
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::store::commit::{Mutation, WriteTxn};
-use crate::store::engine::{Batch, Durability, Engine, Family};
+use crate::store::engine::{Engine, Family};
 
-const JOURNAL: &[u8] = b"journal/1";
 const PASS: &[u8] = b"pass/1";
-
-/// The journal that release 0.1.4 saves at a clean stop.
-#[derive(Debug, Deserialize)]
-pub struct SavedJournal {
-    /// The unverified changes, oldest first.
-    pub segments: Vec<Changes>,
-    /// Each peer with its store, the index of its first unverified segment, and its trusted spans.
-    pub peers: Vec<(HostId, StoreId, usize, Vec<Span>)>,
-}
 
 /// The progress of the daily pass. Committing it stores it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -59,33 +44,12 @@ impl Mutation for PassProgress {
     }
 
     fn run(self, txn: &mut WriteTxn<'_>) {
-        txn.put(Family::Local, PASS, encode(&self));
+        let value = postcard::to_stdvec(&self).expect("memory accepts any value");
+        txn.put(Family::Local, PASS, value);
     }
 }
 
 /// Returns the stored progress of the daily pass.
 pub fn pass_progress(engine: &dyn Engine) -> Option<PassProgress> {
-    read(engine, PASS)
-}
-
-/// Deletes the saved journal. Returns it if it is that of `store`, and nothing was committed after
-/// it and before this run, whose first sequence number is given.
-pub fn take_journal(
-    engine: &dyn Engine,
-    store: StoreId,
-    first_sequence: u64,
-) -> Option<SavedJournal> {
-    let (owner, sequence, journal): (StoreId, u64, _) = read(engine, JOURNAL)?;
-    let mut batch = Batch::default();
-    batch.delete(Family::Local, JOURNAL);
-    engine.commit(&batch, Durability::Synced).ok()?;
-    (owner == store && sequence.checked_add(1) == Some(first_sequence)).then_some(journal)
-}
-
-fn encode(value: &impl Serialize) -> Vec<u8> {
-    postcard::to_stdvec(value).expect("memory accepts any value")
-}
-
-fn read<T: DeserializeOwned>(engine: &dyn Engine, key: &[u8]) -> Option<T> {
-    postcard::from_bytes(&engine.get(Family::Local, key).ok()??).ok()
+    postcard::from_bytes(&engine.get(Family::Local, PASS).ok()??).ok()
 }

@@ -18,7 +18,6 @@ use crate::faults::plant;
 use crate::store::commit::SaveTrust;
 use crate::store::engine::{Batch, Durability, EngineError, Family};
 use crate::store::journal::{self, TRUST, TrustRecord};
-use crate::store::records::saved::{self, SavedJournal};
 
 /// The bounds of the time between two saves, which is otherwise that between two rounds.
 const SAVE_PAUSE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(5));
@@ -204,13 +203,11 @@ impl AntiEntropy {
     }
 
     /// Restores the stored trust, as far as `snapshot` shows that the peers have kept their rows.
-    pub(super) fn restore_trust(&self, snapshot: &Snapshot, first_sequence: u64) {
+    pub(super) fn restore_trust(&self, snapshot: &Snapshot) {
         let engine = self.node.replica.engine().as_ref();
         let store = self.node.replica.store_identity().store;
         let mut epoch = snapshot.epoch();
-        if let Some(saved) = saved::take_journal(engine, store, first_sequence) {
-            self.import(&saved);
-        } else if let Ok(Some(record)) = TrustRecord::load(engine)
+        if let Ok(Some(record)) = TrustRecord::load(engine)
             && record.store == store
         {
             epoch = record.epoch;
@@ -228,26 +225,6 @@ impl AntiEntropy {
                 snapshot.ring.partitions().iter().filter(is_lost).collect()
             });
         });
-    }
-
-    /// Continues the journal of release 0.1.4. Each of its segments becomes a record.
-    fn import(&self, saved: &SavedJournal) {
-        let records = self.node.replica.commits().journal();
-        let mut batch = Batch::default();
-        let mut positions = vec![self.collect_changes()];
-        for segment in &saved.segments {
-            // No round runs yet, so the number can be closed before the commit.
-            records.close(records.open(segment, &mut batch), None);
-            positions.push(self.collect_changes());
-        }
-        if let Err(error) = self.node.replica.engine().commit(&batch, Durability::Synced) {
-            return tracing::info!(%error, "could not keep the saved journal: comparing all rows");
-        }
-        for (host, store, index, spans) in &saved.peers {
-            if let Some(since) = positions.get(*index) {
-                self.journal(|journal| journal.trust(*host, *store, spans, *since));
-            }
-        }
     }
 
     /// Removes the records below `first` from a disk that accepts only range deletions, if that

@@ -93,10 +93,9 @@ impl State {
 
 impl AntiEntropy {
     /// Continues the journal of the last run. Call it after the metadata on disk has been loaded.
-    /// `first_sequence` is that of [`OpenStore`](crate::store::OpenStore).
-    pub fn resume(&self, first_sequence: u64) {
+    pub fn resume(&self) {
         if let Some(snapshot) = self.node.cluster.snapshot() {
-            self.restore_trust(&snapshot, first_sequence);
+            self.restore_trust(&snapshot);
         }
         let position = self.collect_changes();
         let engine = self.node.replica.engine().as_ref();

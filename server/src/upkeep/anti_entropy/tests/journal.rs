@@ -1,7 +1,5 @@
 //! Tests of the rounds that verify recent changes, and of what ends the trust in a peer.
 
-use repair::journal::hash_of;
-
 use super::*;
 use crate::fixture::{cell_bytes, commit_synced};
 use crate::peer::TurnRequest;
@@ -47,7 +45,7 @@ async fn a_round_reads_only_the_rows_of_writes_that_a_peer_has_missed() {
 async fn a_table_that_had_no_rows_at_the_start_is_never_compared() {
     let nodes = cluster(2, Conflict::Lww).await;
     for node in &nodes {
-        node.service.resume(0);
+        node.service.resume();
         node.write(0..1_000, 1).await;
     }
     assert_eq!(rows_read_by_a_round(&nodes).await, 0);
@@ -67,33 +65,17 @@ async fn writes_that_overflow_the_journal_are_found_by_comparing_stored_rows() {
 }
 
 #[tokio::test]
-async fn the_saved_journal_of_0_1_4_is_continued_unless_a_later_run_has_committed() {
-    for has_run_since in [false, true] {
-        let nodes = cluster(2, Conflict::Lww).await;
-        for node in &nodes {
-            node.behind_its_back(0..2_000, Some(&cell_bytes(1, 1, "value")));
-        }
-        let node = &nodes[0];
-        let missed = Bytes::from(key(7));
-        let row = cell_bytes(1, 2, "missed");
-        node.behind_its_back([7], Some(&row));
-        let hash = hash_of(&missed, &row);
-        let len = u32::try_from(missed.len()).unwrap();
-        let entry = [&hash.to_be_bytes()[..], &len.to_be_bytes(), &missed[..]].concat();
-        let [own, theirs] = [0, 1].map(|it| nodes[it].commits.store_identity().store);
-        let spans = vec![span_of(TABLE_EPOCH, &(Token::MIN..=Token::MAX))];
-        let journal = (vec![(entry, 1_u8, 0_u8)], vec![(nodes[1].host, theirs, 0_u8, spans)]);
-        let saved = crate::peer::encode(&(own, node.engine.sequence(), journal));
-        commit_synced(node.engine.as_ref(), |batch| batch.put(Family::Local, "journal/1", saved));
-        if has_run_since {
-            node.behind_its_back([8], Some(&cell_bytes(1, 2, "later")));
-        }
-        node.service.resume(node.engine.sequence());
-        node.round().await;
-        assert_eq!(node.engine.maintenance().stats().rows_read >= 2_000, has_run_since);
-        assert!(node.rows() == nodes[1].rows());
-        assert_eq!(node.engine.get(Family::Local, b"journal/1"), Ok(None));
+async fn a_store_without_stored_trust_compares_all_rows_once() {
+    let nodes = cluster(2, Conflict::Lww).await;
+    for node in &nodes {
+        node.behind_its_back(0..2_000, Some(&cell_bytes(1, 1, "value")));
     }
+    nodes[0].behind_its_back([7], Some(&cell_bytes(1, 2, "missed")));
+    for node in &nodes {
+        node.service.resume();
+    }
+    assert!(rows_read_by_a_round(&nodes).await >= 2_000);
+    assert!(rows_read_by_a_round(&nodes).await < 50);
 }
 
 #[tokio::test]
@@ -106,7 +88,7 @@ async fn stored_trust_holds_only_for_the_store_that_has_written_it() {
         if is_renewed {
             nodes[0].commits.renew(StoreId(4_711)).await.unwrap();
         }
-        service.resume(0);
+        service.resume();
         assert_eq!(service.journal(|journal| journal.has_trust(nodes[1].host)), !is_renewed);
     }
 }
@@ -161,7 +143,7 @@ async fn a_backlog_waits_for_a_handoff_and_then_sends_each_row_once() {
 async fn a_few_long_keys_hurry_a_round_before_they_overflow_the_journal() {
     let nodes = cluster(2, Conflict::Lww).await;
     let service = &nodes[0].service;
-    service.resume(0);
+    service.resume();
     for (number, is_pressing) in [(1, false), (2, true)] {
         let key = RowKey::new(TABLE_EPOCH, Token::MIN, &vec![number; 40_000], &[]);
         let rows = [(key.into(), cell_bytes(1, 1, "value"))].into_iter().collect();
