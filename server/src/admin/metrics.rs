@@ -66,7 +66,6 @@ fn store(registry: &mut Registry, state: &AdminState) {
     counter(registry, "commit_overloads", "Changes refused: commit queue full", &commits.overloads);
     let full = &commits.refusals_for_space;
     counter(registry, "commit_refusals_for_space", "Changes refused: disk nearly full", full);
-    total(registry, "lease_renewals", "Always 0; kept for existing dashboards", 0);
     let engine = state.replica.store_stats();
     total(registry, "store_reads", "Rows read by their key", engine.reads);
     total(registry, "store_rows_read", "Rows read by scans", engine.rows_read);
