@@ -1,7 +1,6 @@
 //! SHOW EVENTS, SHOW HINTS, SHOW INDEXES and SHOW REPAIR, which cover all nodes.
 //!
-//! If the cluster-wide view cannot be read, they show the view of the connected node with a
-//! warning. For example, a role may be allowed to read only that view.
+//! A role that may read only the per-node view gets that of the connected node, with a warning.
 
 use driver::{ExecuteError, Request, Row, ServerErrorKind};
 use serde_json::{Map, Value as Json};
@@ -74,14 +73,14 @@ impl Shell {
         Ok(self.output.data(&text)?)
     }
 
-    /// Runs `select` on a per-node view if the cluster-wide view was refused.
+    /// Runs `select` on a per-node view if the role may not read the cluster-wide view.
     pub(super) async fn or_of_node(
         &mut self,
         shown: Result<(), ShellError>,
         select: &str,
     ) -> Result<(), ShellError> {
         let Err(ShellError::Execute(ExecuteError::Server(error))) = &shown else { return shown };
-        if !matches!(error.kind, ServerErrorKind::Invalid | ServerErrorKind::Unauthorized) {
+        if error.kind != ServerErrorKind::Unauthorized {
             return shown;
         }
         self.statement(select).await?;
