@@ -41,9 +41,8 @@ struct Checkpoint {
     /// Whether the table was empty before the first file.
     #[serde(default)]
     was_empty: bool,
-    /// The sum of the modification times of the finished files.
-    #[serde(default)]
-    modified: i64,
+    /// The sum of the modification times of the finished files. Release 0.1.7 does not store it.
+    modified: Option<i64>,
 }
 
 /// Imports the files that the command names, and returns the summary.
@@ -69,10 +68,11 @@ pub(super) async fn import_all(
         CopyState::<Checkpoint>::beside(&with_suffix(first, ".list"), identity).of_data(table, &[]);
     let mut mark = match state.resume(copy.options.resume)? {
         None => Checkpoint { next_us: wall_us(), ..Checkpoint::default() },
-        Some(mark)
+        Some(mut mark)
             if files.get(mark.done.wrapping_sub(1)).is_some_and(|it| shown(it) == mark.last) =>
         {
-            state.check_unmodified(mark.modified, state::modified(&files[..mark.done]))?;
+            let modified = state::modified(&files[..mark.done]);
+            state.check_unmodified(*mark.modified.get_or_insert(modified), modified)?;
             note(&format!("continuing after {}", mark.last));
             mark
         }
@@ -82,7 +82,8 @@ pub(super) async fn import_all(
     for file in files.into_iter().skip(mark.done) {
         (mark.done, mark.last) = (mark.done + 1, shown(&file));
         note(&harmless_lines(&format!("importing {}", mark.last)));
-        mark.modified = mark.modified.wrapping_add(state::modified(slice::from_ref(&file)));
+        let modified = state::modified(slice::from_ref(&file));
+        mark.modified = Some(mark.modified.unwrap_or(0).wrapping_add(modified));
         one.file = Some(file);
         one.options.error_file = Some(with_suffix(&error_file, &format!(".{}", mark.done)));
         let imported = Box::pin(import(&lookup, &one, table, mark.next_us, mark.was_empty)).await?;

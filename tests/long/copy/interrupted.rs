@@ -73,6 +73,24 @@ fn an_import_does_not_silently_skip_rows_that_were_changed_or_truncated() -> Res
 }
 
 #[test]
+fn a_list_of_files_that_the_last_release_began_is_resumed() -> Result<()> {
+    let place = Place::new("copy-last", &["CREATE TABLE app.t (k int PRIMARY KEY)"])?;
+    place.write("a.csv", "1\n")?;
+    place.write("b.csv", "w\nx\ny\nz\n")?;
+    let copy = "COPY app.t FROM 'a.csv, b.csv' WITH RESUME = true";
+    place.fail(&format!("{copy} AND MAXPARSEERRORS = 1"))?;
+    let mut state: serde_json::Value = serde_json::from_str(&place.read("a.csv.list.copystate")?)?;
+    let mark = state["mark"].as_object_mut().context("the state has a mark")?;
+    for field in ["modified", "was_empty"] {
+        mark.remove(field).context(field)?;
+    }
+    place.write("a.csv.list.copystate", &state.to_string())?;
+    let said = place.fail(copy)?;
+    ensure!(said.contains("continuing after a.csv"), "{said}");
+    place.finish()
+}
+
+#[test]
 fn an_export_that_an_old_release_began_is_refused_and_can_start_over() -> Result<()> {
     let place = Place::new("copy-old", &["CREATE TABLE app.t (k int PRIMARY KEY)"])?;
     let old = r#"{"version":2,"copy":"TO app.t","mark":{"token":5,"bytes":2,"rows":1}}"#;
