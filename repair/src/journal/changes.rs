@@ -8,7 +8,6 @@
 use std::collections::BTreeSet;
 
 use bytes::{Buf, BufMut, Bytes};
-use serde::Deserialize;
 use twox_hash::XxHash3_64;
 
 use crate::compare::Span;
@@ -22,8 +21,8 @@ pub(super) const HEAD_LEN: usize = 16;
 const VERSION: u8 = 1;
 const HEADER_LEN: usize = 9;
 
-/// Changes in the order in which they were made. Release 0.1.4 has saved these fields.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Deserialize)]
+/// Changes in the order in which they were made.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Changes {
     /// An entry for each changed row.
     rows: Vec<u8>,

@@ -81,17 +81,19 @@ fn renewal_outlasts_a_crash_and_begins_one_generation() {
 }
 
 #[test]
-fn start_of_an_earlier_recounters_the_trust_in_the_journal() {
+fn a_run_of_0_1_4_ends_the_trust_and_its_saved_journal_is_deleted() {
     let mut lab = Lab::new();
     lab.boot().unwrap();
     let trust = Bytes::from(crate::store::journal::TRUST);
     commit_synced(&lab.engine, |batch| batch.put(Family::Local, trust.clone(), "trust"));
     assert!(!lab.boot().unwrap().runs().follows_unlisted());
     assert!(lab.engine.get(Family::Local, &trust).unwrap().is_some());
+    commit_synced(&lab.engine, |batch| batch.put(Family::Local, "journal/1", "saved"));
     lab.set_record(Some(Record { counter: 1 << 20, ..lab.record() }.encode()));
     let identity = lab.boot().unwrap();
     assert!(identity.runs().follows_unlisted() && identity.store_identity().is_kept());
     assert_eq!(lab.engine.get(Family::Local, &trust), Ok(None));
+    assert_eq!(lab.engine.get(Family::Local, b"journal/1"), Ok(None));
 }
 
 #[test]

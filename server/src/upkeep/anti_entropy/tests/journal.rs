@@ -1,7 +1,7 @@
 //! Tests of the rounds that verify recent changes, and of what ends the trust in a peer.
 
 use super::*;
-use crate::fixture::{cell_bytes, commit_synced};
+use crate::fixture::cell_bytes;
 use crate::peer::TurnRequest;
 use crate::store::journal::TrustRecord;
 
