@@ -15,6 +15,21 @@ use super::{assert_shown, shown};
 const TABLE: &str = "CREATE TABLE app.t (k int PRIMARY KEY, v text, w int) WITH conflict = 'lww'";
 
 #[test]
+fn a_write_without_a_timestamp_is_later_than_what_its_writer_saw() -> Result<()> {
+    let cluster = Cluster::builder("clock").start_app(&[TABLE])?;
+    let mut clients = cluster.clients::<3>()?;
+    for round in 0..usize::from(rounds(60)) {
+        let client = &mut clients[round % 3];
+        client.run(&format!("INSERT INTO app.t (k, v) VALUES (1, '{round}')"))?;
+        assert_eq!(shown(client, "SELECT v FROM app.t WHERE k = 1")?, [round.to_string()]);
+        client.run(&format!("UPDATE app.t SET v = 'again {round}' WHERE k = 1"))?;
+        let wanted = [format!("again {round}")];
+        assert_eq!(shown(client, "SELECT v FROM app.t WHERE k = 1")?, wanted);
+    }
+    cluster.finish()
+}
+
+#[test]
 fn a_clock_that_is_ahead_shows_in_the_gauge_and_does_no_harm_once_corrected() -> Result<()> {
     let home = scratch("clock-file")?;
     let file = home.path().join("clock");
