@@ -46,7 +46,7 @@ fn recover(is_backup_recent: bool) -> Result<()> {
     // An overdue daily pass would repair the rows before the test has seen the loss.
     let builder = Cluster::builder("released-erased").set("repair.scrub_interval=50years");
     let builder = builder.set(if is_backup_recent { "gc.age=50years" } else { "gc.age=20min" });
-    let cluster = start_on(builder, &archive)?;
+    let cluster = start_on(builder, archive.path())?;
     cluster.wait_alive()?;
     let run = |node: usize, script: &str| {
         let script = script.replace("10.0.0.1", &cluster.addresses()[node].to_string());

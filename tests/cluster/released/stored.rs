@@ -17,16 +17,22 @@
 //! The sixth release's `racks` is a cluster in which `n5` waits to replace a lost member.
 //! `racks.json` has the nodes' options, and queries for before and after the replacement.
 //! `racks/copy` has found itself to be a copy of `n4`.
+//!
+//! The seventh release has `racks` too, and two more clusters. In `old`, `n3` has gone back to
+//! before some deletes, and was told to drop its old rows. `old.json` has the queries. `secured`
+//! has its `secret` and a `backup`. `secured.json` has the clients' CA, the password and the
+//! queries of `admin`, and other logins with the statements that succeed or are refused.
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
 use harness::cluster::{Builder, settle};
 use harness::commands::{LIMIT, command_on};
 use harness::{Cluster, Consistency, place, wait};
-use serde_json::Value;
+use serde_json::{Value, json};
 use tempfile::TempDir;
 
 #[test]
@@ -60,8 +66,63 @@ fn data_of_the_sixth_release_opens_whole() -> Result<()> {
 }
 
 #[test]
+fn data_of_the_seventh_release_opens_whole() -> Result<()> {
+    open_data("fc93f215")
+}
+
+#[test]
 fn the_sixth_release_keeps_its_racks_its_waiting_replacement_and_its_refused_copy() -> Result<()> {
-    let archive = unpack("24b2b501")?;
+    open_racks("24b2b501")
+}
+
+#[test]
+fn the_seventh_release_keeps_its_racks_its_replacement_and_its_refused_copy() -> Result<()> {
+    open_racks("fc93f215")
+}
+
+#[test]
+fn a_node_that_the_seventh_release_told_to_drop_its_old_rows_revives_none() -> Result<()> {
+    let archive = unpack("fc93f215")?;
+    // The node waits with this warning until it knows the new addresses of the others.
+    let builder = Cluster::builder("released-old").listed(&["dropped only if most"]);
+    let cluster = start_on(builder, &archive.path().join("old"))?;
+    cluster.wait_equal()?;
+    for query in entries(&archive, "old.json")? {
+        settle("all replicas", || check(&cluster, false, &query))?;
+    }
+    cluster.finish()
+}
+
+#[test]
+fn the_seventh_release_keeps_its_ca_its_passwords_and_its_grants() -> Result<()> {
+    let archive = unpack("fc93f215")?;
+    let secured = archive.path().join("secured");
+    let plan: Value = serde_json::from_slice(&fs::read(secured.with_extension("json"))?)?;
+    let cluster = start_on(Cluster::builder("released-secured"), &secured)?;
+    let password = lines(&plan, "password")?.concat();
+    let ca = secured.join("ca.pem");
+    fs::write(&ca, lines(&plan, "ca")?.join("\n"))?;
+    let words = ["shell", "--user", "admin", "-e", "LIST ROLES"];
+    let mut shell = command_on(cluster.addresses()[0], &words)?;
+    wait::output(shell.arg("--ca").arg(ca).env("STARLING_PASSWORD", &password), LIMIT)?;
+    let admin = json!({"role": "admin", "password": password, "expected": plan["expected"]});
+    check_login(&cluster, &admin)?;
+    list(&plan, "logins")?.iter().try_for_each(|login| check_login(&cluster, login))?;
+    cluster.finish()
+}
+
+#[test]
+fn a_backup_of_the_seventh_release_has_its_passwords_and_grants() -> Result<()> {
+    let archive = unpack("fc93f215")?;
+    let secured = archive.path().join("secured");
+    let plan: Value = serde_json::from_slice(&fs::read(secured.with_extension("json"))?)?;
+    let cluster = restore_with_roles(&secured)?;
+    list(&plan, "logins")?.iter().try_for_each(|login| check_login(&cluster, login))?;
+    cluster.finish()
+}
+
+fn open_racks(release: &str) -> Result<()> {
+    let archive = unpack(release)?;
     let racks = archive.path().join("racks");
     let plan: Value = serde_json::from_slice(&fs::read(racks.with_extension("json"))?)?;
     let mut cluster = Cluster::builder("released-racks").nodes(5).build()?;
@@ -144,6 +205,13 @@ fn each_backup_of_the_sixth_release_is_restored_whole() -> Result<()> {
     restore_encrypted("24b2b501")
 }
 
+#[test]
+fn each_backup_of_the_seventh_release_is_restored_whole() -> Result<()> {
+    restore("fc93f215")?;
+    restore_objects("fc93f215")?;
+    restore_encrypted("fc93f215")
+}
+
 fn restore_encrypted(release: &str) -> Result<()> {
     let archive = unpack(release)?;
     let directory = archive.path().to_str().context("the path is not UTF-8")?;
@@ -166,11 +234,7 @@ fn a_backup_of_a_secured_cluster_is_restored_whole() -> Result<()> {
 #[test]
 fn a_backup_of_a_secured_cluster_has_its_passwords_and_grants() -> Result<()> {
     let archive = unpack("3c78638-secured")?;
-    let cluster = Cluster::builder("released-roles").nodes(1).secured().start()?;
-    let directory = archive.path().to_str().context("the path is not UTF-8")?;
-    let secret = cluster.secret_file().display().to_string();
-    let (backup, options) = (format!("{directory}/backup"), ["--roles", "--secret-file", &secret]);
-    cluster.command(0, &[&["restore", &backup, "--work-dir", directory], &options[..]].concat())?;
+    let cluster = restore_with_roles(archive.path())?;
     let mut queries = entries(&archive, "expected.json")?;
     // The grants of the new cluster's `admin` are not those in the backup.
     queries.retain(|query| query["role"].is_string() && query["cql"] != "LIST ALL PERMISSIONS");
@@ -179,10 +243,21 @@ fn a_backup_of_a_secured_cluster_has_its_passwords_and_grants() -> Result<()> {
     cluster.finish()
 }
 
+/// Restores the `backup` in a directory into a new secured cluster.
+fn restore_with_roles(directory: &Path) -> Result<Cluster> {
+    let cluster = Cluster::builder("released-roles").nodes(1).secured().start()?;
+    let directory = directory.to_str().context("the path is not UTF-8")?;
+    let secret = cluster.secret_file().display().to_string();
+    let backup = format!("{directory}/backup");
+    let words = ["restore", &backup, "--work-dir", directory, "--roles", "--secret-file", &secret];
+    cluster.command(0, &words)?;
+    Ok(cluster)
+}
+
 fn open_data(name: &str) -> Result<()> {
     let archive = unpack(name)?;
     let secret = archive.path().join("secret");
-    let cluster = start_on(Cluster::builder("released-data"), &archive)?;
+    let cluster = start_on(Cluster::builder("released-data"), archive.path())?;
     let count = "SELECT count(*) FROM r.series_lww";
     for node in cluster.nodes() {
         settle("all replicas", || node.client()?.rows_at(count, Consistency::All))?;
@@ -228,13 +303,13 @@ fn restore_objects(release: &str) -> Result<()> {
     Ok(())
 }
 
-/// Starts a cluster on the data directories of an archive.
-pub(super) fn start_on(builder: Builder, archive: &TempDir) -> Result<Cluster> {
-    let secret = archive.path().join("secret");
+/// Starts a cluster on the data directories `n1` to `n3` in `directory`.
+pub(super) fn start_on(builder: Builder, directory: &Path) -> Result<Cluster> {
+    let secret = directory.join("secret");
     // The nodes have new addresses, and look for each other at the old ones first.
     let mut cluster = if secret.exists() { builder.secured() } else { builder }.build()?;
     for (node, name) in cluster.nodes().iter().zip(["n1", "n2", "n3"]) {
-        fs::rename(archive.path().join(name), node.data_dir())?;
+        fs::rename(directory.join(name), node.data_dir())?;
     }
     if secret.exists() {
         fs::copy(&secret, cluster.secret_file())?;
@@ -263,9 +338,26 @@ fn text<'a>(entry: &'a Value, field: &str) -> Result<&'a str> {
     entry[field].as_str().with_context(|| format!("an entry has no {field}"))
 }
 
+fn list<'a>(entry: &'a Value, field: &str) -> Result<&'a Vec<Value>> {
+    entry[field].as_array().with_context(|| format!("an entry has no {field}"))
+}
+
 fn lines<'a>(entry: &'a Value, field: &str) -> Result<Vec<&'a str>> {
-    let lines = entry[field].as_array().with_context(|| format!("an entry has no {field}"))?;
-    Ok(lines.iter().filter_map(Value::as_str).collect())
+    Ok(list(entry, field)?.iter().filter_map(Value::as_str).collect())
+}
+
+/// Runs the statements of a login. One without `expected` queries has an invalid password.
+fn check_login(cluster: &Cluster, login: &Value) -> Result<()> {
+    let mut queries = list(login, "expected")?.clone();
+    let error = if queries.is_empty() { "password" } else { "permission" };
+    let refused = login["refused"].as_array().into_iter().flatten();
+    queries.extend(refused.map(|cql| json!({"cql": cql, "error": error, "rows": []})));
+    for mut query in queries {
+        query["role"] = login["role"].clone();
+        query["password"] = login["password"].clone();
+        check(cluster, true, &query)?;
+    }
+    Ok(())
 }
 
 /// Continues from each position, and compares the events apart from repairs and duplicates.
@@ -305,7 +397,9 @@ fn check(cluster: &Cluster, is_secured: bool, query: &Value) -> Result<()> {
         shell.arg("--secret-file").arg(cluster.secret_file());
     }
     if let Some(role) = query["role"].as_str() {
-        shell.args(["--user", role]).env("STARLING_PASSWORD", format!("password of {role}"));
+        let usual = format!("password of {role}");
+        let password = query["password"].as_str().unwrap_or(&usual);
+        shell.args(["--user", role]).env("STARLING_PASSWORD", password);
     }
     let outcome = wait::run(&mut shell, LIMIT)?;
     let is_refused = |error| !outcome.status.success() && outcome.stderr.contains(error);
