@@ -76,7 +76,7 @@ ON_QUICK := binary(=long) and $(call named,$(BROWSER) python_install:: upgrade::
 LONG := not (($(SHORT)) or ($(ON_SHIPPED)) or ($(TIMING)) or ($(ON_QUICK)) or test(/^life::every/))
 
 # The release check compares the CPU time of requests with this release.
-LAST_RELEASE := $(RELEASES)/starling-24b2b501.zst
+LAST_RELEASE := $(RELEASES)/starling-fc93f215.zst
 
 # Host ids and the other random choices of tests are the same in each run.
 test test-long cluster: export TEST_SEED ?= 20261

@@ -1,4 +1,4 @@
-//! Upgrades: node by node from 0.1.6, and with a full stop from the older releases.
+//! Upgrades: node by node from 0.1.7, and with a full stop from the older releases.
 //!
 //! The released programs are too large for the repository. `RELEASES` names their directory.
 //! Without it these tests fail, so `make` skips them and says so.
@@ -26,10 +26,12 @@ const SECOND: &str = "372c66b";
 const THIRD: &str = "3c78638";
 const FOURTH: &str = "7ae50e5";
 const FIFTH: &str = "5483fa7b";
-const PREVIOUS: &str = "24b2b501";
+const SIXTH: &str = "24b2b501";
+const PREVIOUS: &str = "fc93f215";
 
-/// A part of the message that refuses an older release.
-const WAY_OUT: &str = "upgrade all nodes to 0.1.6 first, or stop all nodes";
+/// The message that refuses an older release, after the address of its node.
+const WAY_OUT: &str = "runs a release before 0.1.7: upgrade all nodes to 0.1.7 first, or stop all \
+                       nodes and then upgrade them; see docs/how-to/upgrade.md";
 
 /// Unpacks a released program. Returns it with the directory that holds it.
 fn released(release: &str) -> Result<(PathBuf, TempDir)> {

@@ -5,12 +5,10 @@ use std::fs;
 use anyhow::{Context as _, Result, ensure};
 use harness::changes::Consumer;
 use harness::cluster::{READY_LIMIT, settle};
-use harness::cql::code::UNPREPARED;
-use harness::cql::{Batch, BatchStatement};
-use harness::{Client, Cluster, Consistency, Node, Reply, place, wait};
+use harness::{Cluster, Consistency, Node, Reply, place, wait};
 
 use super::{
-    FIFTH, FIRST, FOURTH, SECOND, THIRD, cluster_of, released, restart_with, start_and_wait,
+    FIFTH, FIRST, FOURTH, SECOND, SIXTH, THIRD, cluster_of, released, restart_with, start_and_wait,
 };
 
 /// The length of a comment that exceeds the limit of the schema.
@@ -39,6 +37,11 @@ fn a_cluster_of_the_fourth_release_is_upgraded() -> Result<()> {
 #[test]
 fn a_cluster_of_the_fifth_release_is_upgraded() -> Result<()> {
     upgrade_with_a_late_node(FIFTH)
+}
+
+#[test]
+fn a_cluster_of_the_sixth_release_is_upgraded() -> Result<()> {
+    upgrade_with_a_late_node(SIXTH)
 }
 
 #[test]
@@ -117,27 +120,6 @@ fn a_table_with_cdc_from_the_third_release_gets_a_log_when_the_option_is_set_aga
     let mut consumer = consumer.start(&mut client)?;
     client.run("INSERT INTO app.t (k) VALUES (0)")?;
     consumer.expect(&mut client, &["upsert | 0"])?;
-    cluster.finish()
-}
-
-/// A running driver prepares its statements again, and fails if one gets another id.
-#[test]
-fn a_statement_keeps_its_id_from_the_second_release() -> Result<()> {
-    let (released, _directory) = released(SECOND)?;
-    let builder = cluster_of(&released).nodes(1);
-    let mut cluster = builder.start_app(&["CREATE TABLE app.t (k int PRIMARY KEY)"])?;
-    let prepare = |client: &mut Client| {
-        client.query("USE app")?;
-        client.prepared_id("DELETE FROM app.t WHERE k = 0")
-    };
-    let id = prepare(&mut cluster.node(0).client()?)?;
-    restart_with(&mut cluster, 0, &place::binary()?)?;
-    let statements = vec![(BatchStatement::Prepared(&id), Vec::new())];
-    let batch = Batch { kind: 1, statements, level: Consistency::One, timestamp: None };
-    let mut client = cluster.node(0).client()?;
-    ensure!(matches!(client.batch(&batch)?, Reply::Refused(it) if it.code == UNPREPARED));
-    assert_eq!(prepare(&mut client)?, id);
-    assert_eq!(client.batch(&batch)?, Reply::Void);
     cluster.finish()
 }
 

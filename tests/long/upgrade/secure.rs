@@ -11,7 +11,7 @@ use scylla::client::session_builder::SessionBuilder;
 use security::Secret;
 use serde_json::Value;
 
-use super::{FOURTH, PREVIOUS, WAY_OUT, cluster_of, released, restart_with};
+use super::{FOURTH, PREVIOUS, SIXTH, WAY_OUT, cluster_of, released, restart_with};
 use crate::growth::application::{Application, DEFINITIONS};
 
 /// A node closes the connections under a removed secret after three seconds.
@@ -20,6 +20,7 @@ const REVOKED_AFTER: Duration = Duration::from_secs(5);
 #[test]
 fn over_tls_an_older_release_is_refused_and_the_previous_one_is_accepted() -> Result<()> {
     let (older, _directory) = released(FOURTH)?;
+    let (sixth, _directory) = released(SIXTH)?;
     let (previous, _directory) = released(PREVIOUS)?;
     let builder = cluster_of(&older).nodes(2).secured().listed(&[WAY_OUT]);
     let mut cluster = builder.start_app(&["CREATE TABLE app.t (k int PRIMARY KEY)"])?;
@@ -27,7 +28,9 @@ fn over_tls_an_older_release_is_refused_and_the_previous_one_is_accepted() -> Re
     cluster.node(0).replace_program(place::binary()?);
     cluster.node(0).start()?;
     cluster.node(0).wait_logged(WAY_OUT)?;
-    (0..2).try_for_each(|node| restart_with(&mut cluster, node, &previous))?;
+    for program in [&sixth, &previous] {
+        (0..2).try_for_each(|node| restart_with(&mut cluster, node, program))?;
+    }
     for upgraded in 0..2 {
         restart_with(&mut cluster, upgraded, &place::binary()?)?;
         for (k, node) in (2 * upgraded..).zip(cluster.nodes()) {
