@@ -9,6 +9,7 @@ mod mixed;
 mod rollback;
 mod rolling;
 mod secure;
+mod waits;
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;

@@ -129,6 +129,11 @@ impl Node {
         self.plan.settings.push(setting.to_owned());
     }
 
+    /// Removes the setting `section.key`, from this node's next start on.
+    pub fn unset(&mut self, key: &str) {
+        self.plan.settings.retain(|setting| !setting.starts_with(&format!("{key}=")));
+    }
+
     /// Gives the node a secret file, from its next start on. [`Self::client`] then logs in as
     /// `admin` if the node asks for it.
     pub fn use_secret(&mut self, secret: &TestSecret) {
