@@ -38,6 +38,7 @@ MAIN_PATHS := \
     shell::transcripts::siblings_are_marked \
     shell::tutorial::the_readme \
     shell::tutorial::the_tutorial \
+    sql::language_scripts_pass_on_siblings \
     sql::scripts_return \
     tables::after_truncate \
     typed_rows::siblings_are_read

@@ -181,10 +181,20 @@ fn with_null_contexts(text: &str) -> Result<String> {
 }
 
 #[test]
-fn language_scripts_pass_on_all_kinds_of_tables() -> Result<()> {
+fn language_scripts_pass_on_siblings_tables() -> Result<()> {
+    check_language(&[Kind::Siblings], false)
+}
+
+/// With `SQL_ANSWERS=write`, this test writes the results of all kinds.
+#[test]
+fn language_scripts_pass_on_lww_and_merge_tables() -> Result<()> {
+    let writes = std::env::var_os("SQL_ANSWERS").is_some_and(|what| what == "write");
+    check_language(&[Kind::Lww, Kind::Merge], writes)
+}
+
+fn check_language(kinds: &[Kind], writes: bool) -> Result<()> {
     let cluster = Cluster::builder("language").nodes(1).seeds(0).start()?;
     let mut wrong = Vec::new();
-    let writes = std::env::var_os("SQL_ANSWERS").is_some_and(|what| what == "write");
     let [tour, schemas] = ["language", "schemas"].map(|name| scripts_in(&folder().join(name)));
     for script in [tour?, schemas?].concat() {
         let text = fs::read_to_string(&script)?;
@@ -193,7 +203,7 @@ fn language_scripts_pass_on_all_kinds_of_tables() -> Result<()> {
             fs::write(&script, with_answers(&text, &answers(&cluster, &script, &steps)?)?)?;
             continue;
         }
-        for kind in Kind::ALL {
+        for &kind in kinds {
             for (step, reply) in steps.iter().zip(replies(&cluster, &script, &steps, kind)?) {
                 if let Err(error) = step.answer_of(kind).check(&reply) {
                     let (name, kind) = (keyspace_of(&script)?, kind.name());
