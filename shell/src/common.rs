@@ -5,6 +5,7 @@ pub mod clock;
 pub mod exit;
 pub mod file_name;
 pub mod host;
+pub mod http;
 pub mod json_file;
 pub mod node_names;
 pub mod output_file;

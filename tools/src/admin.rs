@@ -4,7 +4,6 @@
 //! prints unchanged.
 
 mod advice;
-mod agent;
 mod backup;
 mod cancel;
 mod cpu;

@@ -7,10 +7,12 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use api::{MemberStatus, ReplaceSeed, Status};
+use reqwest::RequestBuilder;
 use serde::Deserialize;
-use ureq::Agent;
+use serde::de::DeserializeOwned;
 
 use crate::common::host::ADMIN_PORT;
+use crate::common::http;
 
 /// The timeout of a query.
 const ANSWER_LIMIT: Duration = Duration::from_secs(2);
@@ -39,8 +41,7 @@ pub(super) fn lost_vote(view: &Status) -> Option<&str> {
 
 /// Fetches a node's view, or returns why that failed.
 pub(super) fn view(address: IpAddr) -> Result<Status, String> {
-    let response = agent(ANSWER_LIMIT).get(url(address, "/api/status")).call();
-    let view = response.and_then(|mut response| response.body_mut().read_json());
+    let view = get(address, "/api/status", ANSWER_LIMIT);
     view.map_err(|_| format!("{address} is not responding yet"))
 }
 
@@ -58,15 +59,13 @@ pub(super) fn roots(address: IpAddr) -> Result<Roots, String> {
     struct Digests {
         tables: Roots,
     }
-    let response = agent(SCAN_LIMIT).get(url(address, "/api/digests")).call();
-    let digests = response.and_then(|mut response| response.body_mut().read_json::<Digests>());
-    digests.map(|digests| digests.tables).map_err(|error| error.to_string())
+    get::<Digests>(address, "/api/digests", SCAN_LIMIT).map(|digests| digests.tables)
 }
 
 /// Gives the vote of the lost store `old` to the store `new`, as `starling seed replace` does.
 pub(super) fn replace_seed(address: IpAddr, old: &str, new: &str) -> Result<(), String> {
-    let request = agent(CHANGE_LIMIT).post(url(address, "/api/seed/replace"));
-    let response = request.send_json(ReplaceSeed { old: old.into(), new: new.into() });
+    let request = http::client(None, CHANGE_LIMIT).post(url(address, "/api/seed/replace"));
+    let response = body_of(request.json(&ReplaceSeed { old: old.into(), new: new.into() }));
     response.map(drop).map_err(|error| format!("its vote as a seed is not restored yet: {error}"))
 }
 
@@ -74,6 +73,13 @@ fn url(address: IpAddr, path: &str) -> String {
     format!("http://{address}:{ADMIN_PORT}{path}")
 }
 
-fn agent(limit: Duration) -> Agent {
-    Agent::config_builder().timeout_global(Some(limit)).proxy(None).build().into()
+fn get<T: DeserializeOwned>(address: IpAddr, path: &str, limit: Duration) -> Result<T, String> {
+    let body = body_of(http::client(None, limit).get(url(address, path)))?;
+    serde_json::from_slice(&body).map_err(|error| error.to_string())
+}
+
+/// Sends a request, and returns the body of a successful response.
+fn body_of(request: RequestBuilder) -> Result<Vec<u8>, String> {
+    let response = http::send(request).map_err(|error| error.to_string())?;
+    response.status.is_success().then_some(response.body).ok_or_else(|| response.status.to_string())
 }

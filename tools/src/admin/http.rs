@@ -2,18 +2,17 @@
 
 use std::time::Duration;
 
-use driver::TlsFailure;
+use reqwest::header::{AUTHORIZATION, HeaderValue};
+use reqwest::{Client, RequestBuilder, StatusCode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use shell::Exit;
 use shell::common::access::{Access, AccessError};
 use shell::common::clock;
 use shell::common::host::{ADMIN_PORT, CQL_PORT};
-use ureq::http::{Response, StatusCode};
-use ureq::{Agent, Body};
+use shell::common::http::{self, HttpError, Response};
 
 use super::advice::with_host;
-use super::agent::agent;
 use super::{AdminArgs, DEFAULT_HOST};
 
 /// The default internode port, which the status shows in the address of a node.
@@ -22,8 +21,6 @@ const INTERNODE_PORT: u16 = 7000;
 const LIMIT: Duration = Duration::from_secs(30);
 /// The delay between retries.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
-/// The maximum size of a response body.
-const BODY_BYTES_MAX: u64 = 64 << 20;
 
 /// Why an admin request failed.
 #[derive(Debug, thiserror::Error)]
@@ -71,9 +68,7 @@ impl Answer {
         path: &str,
         query: &[(&str, &str)],
     ) -> Result<Self, AdminError> {
-        let send =
-            |agent: &Agent, url: String| agent.get(url).query_pairs(query.iter().copied()).call();
-        Self::request(args, path, LIMIT, send)
+        Self::request(args, path, LIMIT, |client, url| client.get(url).query(query))
     }
 
     /// Sends a POST request with a JSON body.
@@ -92,7 +87,7 @@ impl Answer {
         body: &impl Serialize,
         limit: Duration,
     ) -> Result<Self, AdminError> {
-        Self::request(args, path, limit, |agent, url| agent.post(url).send_json(body))
+        Self::request(args, path, limit, |client, url| client.post(url).json(body))
     }
 
     /// Sends a POST request with a binary body.
@@ -103,13 +98,12 @@ impl Answer {
         headers: &[(&str, &str)],
         body: &[u8],
     ) -> Result<Self, AdminError> {
-        Self::request(args, path, LIMIT, |agent, url| {
-            let query = query.iter().map(|(name, value)| (*name, value.as_str()));
-            let mut request = agent.post(url).query_pairs(query);
+        Self::request(args, path, LIMIT, |client, url| {
+            let mut request = client.post(url).query(query);
             for (name, value) in headers {
                 request = request.header(*name, *value);
             }
-            request.send(body)
+            request.body(body.to_vec())
         })
     }
 
@@ -152,13 +146,14 @@ impl Answer {
         args: &AdminArgs,
         path: &str,
         limit: Duration,
-        send: impl Fn(&Agent, String) -> Sent,
+        build: impl Fn(&Client, String) -> RequestBuilder,
     ) -> Result<Self, AdminError> {
         let mut connection = Connection::within(args, limit)?;
-        let mut sent = send(&connection.agent, connection.url(path));
+        let mut sent = connection.send(path, &build);
         let Connection { node, access, .. } = &connection;
-        let next = match sent.as_ref().ok().filter(|it| it.status() == StatusCode::UNAUTHORIZED) {
-            Some(demand) if demand.headers().contains_key("www-authenticate") => {
+        let demand = sent.as_ref().ok().filter(|sent| sent.status == StatusCode::UNAUTHORIZED);
+        let next = match demand {
+            Some(demand) if demand.headers.contains_key("www-authenticate") => {
                 access.after_login_demand(std::slice::from_ref(node))?
             }
             Some(_) => access.after_tls_demand(node)?,
@@ -167,7 +162,7 @@ impl Answer {
         if let Some(access) = next {
             *args.access.lock() = Some(access);
             connection = Connection::within(args, limit)?;
-            sent = send(&connection.agent, connection.url(path));
+            sent = connection.send(path, &build);
         }
         let text = String::from_utf8_lossy(&connection.read_body(sent)?).into_owned();
         Ok(Self { node: connection.node, text })
@@ -189,10 +184,10 @@ impl AdminArgs {
 pub(super) struct Connection {
     node: String,
     access: Access,
-    agent: Agent,
+    client: Client,
 }
 
-type Sent = Result<Response<Body>, ureq::Error>;
+type Sent = Result<Response, HttpError>;
 
 impl Connection {
     /// Uses the access of the command's last request.
@@ -202,23 +197,29 @@ impl Connection {
 
     /// Sends a POST request with a JSON body, and returns the body of the response.
     pub(super) fn post(&self, path: &str, body: &impl Serialize) -> Result<Vec<u8>, AdminError> {
-        self.read_body(self.agent.post(self.url(path)).send_json(body))
+        self.read_body(self.send(path, |client, url| client.post(url).json(body)))
     }
 
     fn within(args: &AdminArgs, limit: Duration) -> Result<Self, AdminError> {
         let access = args.access()?;
-        Ok(Self { node: args.host.at(ADMIN_PORT), agent: agent(&access, limit), access })
+        let client = http::client(access.tls().map(AsRef::as_ref), limit);
+        Ok(Self { node: args.host.at(ADMIN_PORT), access, client })
     }
 
-    fn url(&self, path: &str) -> String {
+    fn send(&self, path: &str, build: impl Fn(&Client, String) -> RequestBuilder) -> Sent {
         let scheme = if self.access.tls().is_some() { "https" } else { "http" };
-        format!("{scheme}://{}{path}", self.node)
+        let mut request = build(&self.client, format!("{scheme}://{}{path}", self.node));
+        // Each request asks anew, because the admin token changes when the secret is rotated.
+        if let Some(value) = self.access.authorization() {
+            let mut value = HeaderValue::try_from(value).expect("base64 and hexadecimal are valid");
+            value.set_sensitive(true);
+            request = request.header(AUTHORIZATION, value);
+        }
+        http::send(request)
     }
 
     fn read_body(&self, sent: Sent) -> Result<Vec<u8>, AdminError> {
-        let mut answer = sent.map_err(|error| self.failed(&error))?;
-        let body = answer.body_mut().with_config().limit(BODY_BYTES_MAX).read_to_vec();
-        let (status, body) = (answer.status(), body.map_err(|error| self.failed(&error))?);
+        let Response { status, body, .. } = sent.map_err(|error| self.failed(&error))?;
         if status.is_success() {
             return Ok(body);
         }
@@ -235,18 +236,16 @@ impl Connection {
         Err(AdminError::Refused { node, message })
     }
 
-    fn failed(&self, error: &ureq::Error) -> AdminError {
+    fn failed(&self, error: &HttpError) -> AdminError {
         let node = self.node.clone();
         if let Some(why) = wrong_port(&node) {
             return AdminError::Unreachable { node, why: format!("{why} ({error})") };
         }
-        if let ureq::Error::Io(error) = error
-            && let Some(failure) = TlsFailure::of(error)
-        {
-            let message = format!("TLS failed: {failure}{}", self.access.tls_hint(&failure));
+        if let HttpError::Tls(failure) = error {
+            let message = format!("{error}{}", self.access.tls_hint(failure));
             return AdminError::Refused { node, message };
         }
-        if matches!(error, ureq::Error::Protocol(_)) {
+        if matches!(error, HttpError::NotHttp) {
             let why = format!("{error}. This command needs the admin port, usually {ADMIN_PORT}");
             return AdminError::Unreachable { node, why };
         }
