@@ -3,6 +3,7 @@
 use std::num::NonZeroU32;
 use std::time::Duration;
 
+use backon::{BackoffBuilder as _, ExponentialBackoff, ExponentialBuilder, Retryable as _};
 use driver::ExecuteError;
 
 /// The first delay. Each later one is twice as long.
@@ -12,52 +13,38 @@ const PAUSE_MAX: Duration = Duration::from_secs(10);
 
 /// The retry policy.
 #[derive(Debug, Clone, Copy)]
-pub struct Retries {
-    attempts_max: NonZeroU32,
-}
+pub struct Retries(ExponentialBuilder);
 
 /// The retry state of one request.
-#[derive(Debug, Clone)]
-pub struct Attempts {
-    left: u32,
-    pause: Duration,
-}
+#[derive(Debug)]
+pub struct Attempts(ExponentialBackoff);
 
 impl Retries {
     /// The first attempt counts too.
     pub const fn new(attempts_max: NonZeroU32) -> Self {
-        Self { attempts_max }
+        let pauses = ExponentialBuilder::new().with_min_delay(PAUSE).with_max_delay(PAUSE_MAX);
+        Self(pauses.with_max_times(attempts_max.get() as usize - 1))
     }
 
     /// Starts counting the attempts of a request.
     pub fn begin(self) -> Attempts {
-        Attempts { left: self.attempts_max.get() - 1, pause: PAUSE }
+        Attempts(self.0.build())
     }
 
     /// Runs an idempotent request, retrying transient errors.
     pub async fn of<T, F: Future<Output = Result<T, ExecuteError>>>(
         self,
-        mut ask: impl FnMut() -> F,
+        ask: impl FnMut() -> F,
     ) -> Result<T, ExecuteError> {
-        let mut attempts = self.begin();
-        loop {
-            match ask().await {
-                Err(error) if attempts.again(&error).await => {}
-                outcome => return outcome,
-            }
-        }
+        ask.retry(self.0).when(ExecuteError::is_passing).await
     }
 }
 
 impl Attempts {
     /// Returns whether to retry after this error. If so, it sleeps first.
     pub async fn again(&mut self, error: &ExecuteError) -> bool {
-        if self.left == 0 || !error.is_passing() {
-            return false;
-        }
-        self.left -= 1;
-        tokio::time::sleep(self.pause).await;
-        self.pause = (self.pause * 2).min(PAUSE_MAX);
+        let Some(pause) = error.is_passing().then(|| self.0.next()).flatten() else { return false };
+        tokio::time::sleep(pause).await;
         true
     }
 }

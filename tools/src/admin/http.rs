@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use backon::{BlockingRetryable as _, ConstantBuilder};
 use reqwest::header::{AUTHORIZATION, HeaderValue};
 use reqwest::{Client, RequestBuilder, StatusCode};
 use serde::Serialize;
@@ -263,16 +264,12 @@ pub(super) fn retry<T>(
     request: impl Fn() -> Result<T, AdminError>,
 ) -> Result<T, AdminError> {
     let begun = clock::now();
-    loop {
-        match request() {
-            Err(AdminError::Unreachable { .. } | AdminError::Busy { .. })
-                if begun.elapsed() < patience =>
-            {
-                std::thread::sleep(RETRY_PAUSE);
-            }
-            outcome => return outcome,
-        }
-    }
+    let may_repeat = |error: &AdminError| {
+        matches!(error, AdminError::Unreachable { .. } | AdminError::Busy { .. })
+            && begun.elapsed() < patience
+    };
+    let pauses = ConstantBuilder::new().with_delay(RETRY_PAUSE).without_max_times();
+    request.retry(pauses).when(may_repeat).call()
 }
 
 /// Names the admin port if a request has failed at the default port of another service.
@@ -351,6 +348,21 @@ mod tests {
         let args = node("this is not HTTP\r\n\r\n");
         let error = Answer::get(&args, "/").err().unwrap();
         assert!(error.to_string().ends_with("needs the admin port, usually 7080"), "{error}");
+    }
+
+    #[test]
+    fn only_an_absent_or_busy_node_is_asked_again_and_only_within_the_patience() {
+        let busy = || AdminError::Busy { node: String::new(), message: String::new() };
+        let refused = || AdminError::Refused { node: String::new(), message: String::new() };
+        for (patience, attempts) in [(LIMIT, 2), (Duration::ZERO, 1)] {
+            let asked = std::cell::Cell::new(0);
+            let request = || {
+                asked.set(asked.get() + 1);
+                Err::<(), _>(if asked.get() == 1 { busy() } else { refused() })
+            };
+            assert!(retry(patience, request).is_err());
+            assert_eq!(asked.get(), attempts);
+        }
     }
 
     #[test]
