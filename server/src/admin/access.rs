@@ -153,7 +153,8 @@ async fn identify(state: &AdminState, caller: &Caller, asked: &Asked) -> Result<
         let login = security.log_in_by_certificate(presented, caller.address.ip());
         return login.map(|(login, _)| login).map_err(|why| Refusal(StatusCode::UNAUTHORIZED, why));
     };
-    let (client, authorization) = (caller.address.ip(), Authorization::parse(header.as_bytes()));
+    let client = caller.address.ip();
+    let authorization = Authorization::parse(header);
     if security.stage() == Stage::Open && !matches!(authorization, Some(Authorization::Token(_))) {
         return Ok(Login::default());
     }

@@ -1,7 +1,10 @@
 //! Parses the `Authorization` header of a request to the admin port.
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
+use std::iter;
+
+use axum::http::HeaderValue;
+use headers::Header;
+use headers::authorization::{Basic, Bearer};
 
 /// The credentials of a request. The type has no `Debug`, so they cannot reach a log.
 #[derive(PartialEq, Eq)]
@@ -13,34 +16,42 @@ pub(super) enum Authorization {
 }
 
 impl Authorization {
-    pub(super) fn parse(header: &[u8]) -> Option<Self> {
-        let (scheme, value) = split_at(header, b' ')?;
-        if scheme.eq_ignore_ascii_case(b"bearer") {
-            return Some(Self::Token(value.trim_ascii().to_vec()));
+    pub(super) fn parse(header: &HeaderValue) -> Option<Self> {
+        if let Ok(bearer) = headers::Authorization::<Bearer>::decode(&mut iter::once(header)) {
+            return Some(Self::Token(bearer.token().into()));
         }
-        let decoded = STANDARD.decode(value.trim_ascii()).ok()?;
-        let (user, password) = split_at(&decoded, b':')?;
-        let (user, password) = (str::from_utf8(user).ok()?.to_owned(), password.to_vec());
-        scheme.eq_ignore_ascii_case(b"basic").then_some(Self::Password { user, password })
+        let basic = headers::Authorization::<Basic>::decode(&mut iter::once(header)).ok()?;
+        Some(Self::Password { user: basic.username().into(), password: basic.password().into() })
     }
-}
-
-fn split_at(bytes: &[u8], separator: u8) -> Option<(&[u8], &[u8])> {
-    let at = bytes.iter().position(|byte| *byte == separator)?;
-    Some((&bytes[..at], &bytes[at + 1..]))
 }
 
 #[cfg(test)]
 mod tests {
+    use base64::Engine as _;
+    use base64::engine::general_purpose::STANDARD;
+
     use super::*;
+
+    fn parse(header: &[u8]) -> Option<Authorization> {
+        Authorization::parse(&HeaderValue::from_bytes(header).ok()?)
+    }
 
     #[test]
     fn fuzz_authorization_headers() {
         bolero::check!().for_each(|bytes: &[u8]| {
-            assert!(Authorization::parse(bytes).is_none() || bytes.len() > "basic".len());
-            let header = format!("bAsic  {}", STANDARD.encode([b"me:", bytes].concat()));
-            let sent = Authorization::Password { user: "me".to_owned(), password: bytes.to_vec() };
-            assert!(Authorization::parse(header.as_bytes()) == Some(sent));
+            assert!(parse(bytes).is_none() || bytes.len() > "basic".len());
+            let password = String::from_utf8_lossy(bytes).into_owned();
+            let header = format!("bAsic  {}", STANDARD.encode(format!("me:{password}")));
+            let sent = Authorization::Password { user: "me".into(), password: password.into() };
+            assert!(parse(header.as_bytes()) == Some(sent));
         });
+    }
+
+    #[test]
+    fn a_token_follows_its_scheme_in_any_case() {
+        assert!(parse(b"bEarer  0a") == Some(Authorization::Token(b"0a".to_vec())));
+        for other in [&b"Bearer0a"[..], b"Digest 0a", b"Bearer \xff", b"Basic bWU="] {
+            assert!(parse(other).is_none());
+        }
     }
 }
