@@ -101,7 +101,7 @@ fn push(
         PieceKind::Space | PieceKind::Comment => return Ok(()),
         PieceKind::Code => return push_code(piece, tokens),
         PieceKind::Semicolon => Token::SemiColon,
-        PieceKind::Text => Token::SingleQuotedString(unquoted(text, '\'')),
+        PieceKind::Text => Token::SingleQuotedString(piece.unquoted()),
         PieceKind::Dollar => Token::SingleQuotedString(text[2..text.len() - 2].to_owned()),
         PieceKind::Name => quoted_name(piece)?,
         PieceKind::Blob => blob(piece)?,
@@ -171,7 +171,7 @@ fn push_between(piece: Piece<'_>, tokens: &mut Vec<TokenWithSpan>) -> Result<(),
 }
 
 fn quoted_name(piece: Piece<'_>) -> Result<Token, SyntaxError> {
-    let value = unquoted(piece.text, '"');
+    let value = piece.unquoted();
     if value.is_empty() {
         return Err(SyntaxError::new(piece.at, "a name between the quotes", "`\"\"`"));
     }
@@ -186,12 +186,6 @@ fn blob(piece: Piece<'_>) -> Result<Token, SyntaxError> {
         return Err(SyntaxError::new(piece.at, expected, shown(piece.text)));
     }
     Ok(Token::HexStringLiteral(digits.to_owned()))
-}
-
-/// Removes the enclosing quotes and unescapes doubled ones.
-fn unquoted(text: &str, quote: char) -> String {
-    let quote = String::from(quote);
-    text[1..text.len() - 1].replace(&quote.repeat(2), &quote)
 }
 
 fn quotation(kind: PieceKind) -> &'static str {

@@ -8,7 +8,8 @@
 //!
 //! For the shell, [`split`] divides a script into statements, [`complete`] provides tab completion,
 //! and [`tones`] provides syntax highlighting. [`parse_bulk`] parses the statements that only the
-//! shell runs. [`mask_passwords`] makes any text safe to show.
+//! shell runs, and [`pieces`] finds the strings and comments of its `COPY`. [`mask_passwords`]
+//! makes any text safe to show.
 //! A [`Shape`] is a statement without its literals, for statistics.
 //!
 //! ```text
@@ -61,6 +62,7 @@ pub use role::{
     Grant, Membership, PERMISSIONS, Password, ResourceName, RoleDefinition, RoleOptions,
     RoleStatement,
 };
+pub use scan::{Piece, PieceKind, Pieces, pieces};
 pub use shape::{BatchShape, Shape};
 pub use split::{Fragment, LineScanner, Open, Rest, Split, split, split_at_most};
 pub use statement::{

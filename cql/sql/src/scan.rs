@@ -11,7 +11,7 @@ use crate::Position;
 
 /// The kind of a [`Piece`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum PieceKind {
+pub enum PieceKind {
     /// White space as Unicode defines it. Text from a web page often has no-break spaces.
     Space,
     /// `-- …` and `// …` up to the next LF or CR, or `/* … */`.
@@ -36,23 +36,36 @@ pub(crate) enum PieceKind {
 
 /// A part of a text.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Piece<'a> {
-    pub(crate) kind: PieceKind,
-    pub(crate) text: &'a str,
+pub struct Piece<'a> {
+    /// What the piece is.
+    pub kind: PieceKind,
+    /// The text, with its quotes.
+    pub text: &'a str,
     /// The start position.
-    pub(crate) at: Position,
+    pub at: Position,
     /// Whether the closing delimiter was found, if the piece needs one.
-    pub(crate) is_closed: bool,
+    pub is_closed: bool,
+}
+
+impl Piece<'_> {
+    /// Returns the contents of a closed `'…'` or `"…"`, and the text of any other piece.
+    pub fn unquoted(&self) -> String {
+        if !self.is_closed || !matches!(self.kind, PieceKind::Text | PieceKind::Name) {
+            return self.text.to_owned();
+        }
+        let quote = &self.text[..1];
+        self.text[1..self.text.len() - 1].replace(&quote.repeat(2), quote)
+    }
 }
 
 /// The pieces of `text`.
-pub(crate) fn pieces(text: &str) -> Pieces<'_> {
+pub fn pieces(text: &str) -> Pieces<'_> {
     Pieces { rest: text, at: Position::START, is_in_word: false }
 }
 
 /// An iterator over the pieces of a text; see [`pieces`].
 #[derive(Debug)]
-pub(crate) struct Pieces<'a> {
+pub struct Pieces<'a> {
     rest: &'a str,
     at: Position,
     /// Whether the last piece ended in the middle of a word.

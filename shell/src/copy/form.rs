@@ -6,9 +6,8 @@
 
 use std::iter::Peekable;
 use std::path::PathBuf;
-use std::str::Chars;
 
-use sql::{Name, Qualified};
+use sql::{Name, PieceKind, Qualified};
 
 use super::options::{OptionError, Options};
 
@@ -47,8 +46,8 @@ pub(crate) enum FormError {
     Expected { wanted: &'static str, found: String },
     #[error("{0}")]
     CurlyQuote(&'static str),
-    #[error("{quote} is not closed")]
-    Open { quote: char },
+    #[error("{0} is not closed")]
+    Open(&'static str),
     #[error(transparent)]
     Option(#[from] OptionError),
 }
@@ -98,44 +97,32 @@ impl Token {
     }
 }
 
+/// Strings and comments are those of CQL. Words are not, because `utf-8` is one value here.
 fn tokens(text: &str) -> Result<Vec<Token>, FormError> {
     let mut tokens = Vec::new();
-    let mut chars = text.trim().trim_end_matches(';').chars().peekable();
-    while let Some(first) = chars.next() {
-        tokens.push(match first {
-            space if space.is_whitespace() => continue,
-            '\'' => Token::Text(quotation(&mut chars, '\'')?),
-            '"' => Token::Name(quotation(&mut chars, '"')?),
-            letter if is_of_word(letter) => {
-                let mut word = String::from(letter);
-                while let Some(letter) = chars.next_if(|next| is_of_word(*next)) {
-                    word.push(letter);
+    for piece in sql::pieces(text) {
+        match piece.kind {
+            PieceKind::Text if !piece.is_closed => return Err(FormError::Open("'")),
+            PieceKind::Name if !piece.is_closed => return Err(FormError::Open("\"")),
+            PieceKind::Space | PieceKind::Comment if piece.is_closed => {}
+            PieceKind::Text => tokens.push(Token::Text(piece.unquoted())),
+            PieceKind::Name => tokens.push(Token::Name(piece.unquoted())),
+            _ => {
+                for part in piece.text.split_inclusive(|char| !is_of_word(char)) {
+                    let word = part.trim_end_matches(|char| !is_of_word(char));
+                    tokens.extend((!word.is_empty()).then(|| Token::Word(word.to_owned())));
+                    tokens.extend(part[word.len()..].chars().map(Token::Sign));
                 }
-                Token::Word(word)
             }
-            sign => Token::Sign(sign),
-        });
+        }
     }
+    while tokens.pop_if(|last| *last == Token::Sign(';')).is_some() {}
     Ok(tokens)
 }
 
 /// Whether a character can be part of a word. Signs count, so that `-1` is one word.
 fn is_of_word(char: char) -> bool {
     char.is_alphanumeric() || matches!(char, '_' | '-' | '+')
-}
-
-/// Reads the contents of a quoted string, in which a doubled quote is a literal one.
-fn quotation(chars: &mut Peekable<Chars<'_>>, quote: char) -> Result<String, FormError> {
-    let mut text = String::new();
-    loop {
-        match chars.next().ok_or(FormError::Open { quote })? {
-            char if char == quote => match chars.next_if_eq(&quote) {
-                Some(doubled) => text.push(doubled),
-                None => return Ok(text),
-            },
-            char => text.push(char),
-        }
-    }
 }
 
 /// A parser over the remaining tokens.
@@ -276,6 +263,15 @@ mod tests {
     }
 
     #[test]
+    fn comments_are_those_of_cql() {
+        let plain = parsed("COPY t (a,b) TO '--f' WITH NULL = n-a");
+        let commented = "COPY t /* it's */ (a,b) -- all\n TO '--f' WITH NULL=n-a; // done";
+        assert_eq!(parsed(commented), plain);
+        assert_eq!(plain.file, Some(PathBuf::from("--f")));
+        assert_eq!(plain.options.dialect.null, "n-a");
+    }
+
+    #[test]
     fn other_statements_are_not_copy_commands() {
         for text in ["", "COPYING", "SELECT copy FROM t"] {
             assert_eq!(CopyCommand::parse(text), None, "{text}");
@@ -294,6 +290,9 @@ mod tests {
             ("COPY t TO 'f' WITH HEADER true", "expected = instead of true"),
             ("COPY t TO 'f' WITH HEADER =", "expected a value instead of the end"),
             ("COPY t TO 'f", "' is not closed"),
+            ("COPY \"t TO 'f'", "\" is not closed"),
+            ("COPY t TO 'f' /* WITH HEADER = true", "expected WITH or the end instead of /"),
+            ("COPY t TO 'f'; COPY", "expected WITH or the end instead of ;"),
         ] {
             assert!(error(text).starts_with(wanted), "{text}: {}", error(text));
         }
