@@ -36,6 +36,8 @@ const BUFFERED_BYTES_MAX: u32 = 4 << 20;
 #[derive(Debug)]
 pub(crate) struct Connector;
 
+/// Ends a request that makes no progress. The `read_timeout` of `reqwest` cannot do that: it runs
+/// from the start of a request to the head of its response, so it would end a slow upload.
 #[derive(Debug)]
 struct WatchedClient {
     client: Client,
