@@ -274,7 +274,7 @@ impl Replica {
     #[must_use]
     pub fn with_partition_cache(self, bytes_max: usize) -> Self {
         let cache = Arc::new(PartitionCache::new(bytes_max));
-        let is_updated = self.write_tracker().is_some_and(|it| it.observe(cache.clone()));
+        let is_updated = self.write_tracker().is_some_and(|tracker| tracker.observe(cache.clone()));
         Self { partitions: is_updated.then_some(cache), ..self }
     }
 

@@ -108,11 +108,13 @@ impl BatchIndex {
     fn insert(&mut self, id: BatchId, bytes: usize, turn: u64) -> Arc<()> {
         let on_its_way = Arc::new(());
         let committing = Arc::downgrade(&on_its_way);
-        let (since, due) = (self.round, self.round + REPLAY_ROUNDS * (turn + 1));
+        let since = self.round;
+        let due = self.round + REPLAY_ROUNDS * (turn + 1);
         // A batch that is stored again keeps its age and its place in the schedule.
         let waiting = self.waiting.entry(id).or_insert_with(|| {
             self.bytes += bytes;
-            let (pause, committing) = (REPLAY_ROUNDS, Weak::new());
+            let pause = REPLAY_ROUNDS;
+            let committing = Weak::new();
             PendingBatch { bytes, since, due, pause, is_begun: false, committing }
         });
         waiting.committing = committing;
@@ -205,7 +207,8 @@ impl BatchLog {
         let read = engine.scan(Family::Local, &range, Order::Forward, &mut |key, value| {
             if let Some(id) = read_key(key) {
                 let value = Bytes::copy_from_slice(value);
-                let batch = read_stored(&value).and_then(|(_, it)| LoggedBatch::decode(&it).ok());
+                let batch =
+                    read_stored(&value).and_then(|(_, encoded)| LoggedBatch::decode(&encoded).ok());
                 kept.insert(id, value.len(), batch.map_or(0, |batch| turn_of(me, &batch)));
             }
             ControlFlow::Continue(())
@@ -233,7 +236,8 @@ impl BatchLog {
         if is_full(self.state.kept.lock()) {
             return Err(WriteFailure::Overloaded);
         }
-        let (turn, state) = (turn_of(me, &read), Arc::clone(&self.state));
+        let turn = turn_of(me, &read);
+        let state = Arc::clone(&self.state);
         match self.commits.commit(StoreBatch { id, batch, turn, state }).await {
             Ok(Some(_)) => {
                 self.wait_for_cut().await;
@@ -280,7 +284,8 @@ impl BatchLog {
     pub fn read(&self, id: BatchId) -> Result<Option<(StoreId, Bytes)>, EngineError> {
         let mut kept = self.state.kept.lock();
         // Check this before reading the disk, because a commit may end between the two steps.
-        let is_coming = kept.waiting.get(&id).is_some_and(|it| it.committing.strong_count() > 0);
+        let is_coming =
+            kept.waiting.get(&id).is_some_and(|waiting| waiting.committing.strong_count() > 0);
         let stored = self.engine.get(Family::Local, &key(id))?;
         if stored.is_none() && !is_coming {
             kept.remove(id);

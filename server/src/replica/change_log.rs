@@ -80,7 +80,8 @@ impl Replica {
         let (Some(snapshot), Some(of)) = (snapshot, TableEpoch::of_key(&span.start)) else {
             return false;
         };
-        let (table, me) = (TableId(of.table), self.store_identity().host);
+        let table = TableId(of.table);
+        let me = self.store_identity().host;
         let first = RowKey::token_of(&span.start).unwrap_or(Token::MIN);
         // The end is exclusive, so it may belong to the next ring partition or the next table.
         let end = RowKey::token_of(&span.end).filter(|_| TableEpoch::of_key(&span.end) == Some(of));
@@ -104,7 +105,8 @@ impl Mutation for HandedEntries {
         }
         for LogEntry { number, is_repair, key, value, .. } in &self.entries {
             if txn.log_of(key).is_some_and(|(log, _)| log == self.log) {
-                let (is_repair, origin) = (*is_repair, Some((self.store, *number)));
+                let is_repair = *is_repair;
+                let origin = Some((self.store, *number));
                 txn.append(self.log, &LoggedRow { is_repair, origin, key, value });
             }
         }
@@ -119,10 +121,12 @@ fn serves_any(
     table: TableId,
     tokens: &RangeInclusive<Token>,
 ) -> bool {
-    let keyspace = snapshot.table_by_id(table).and_then(|it| snapshot.keyspaces.get(&it.keyspace));
+    let keyspace =
+        snapshot.table_by_id(table).and_then(|entry| snapshot.keyspaces.get(&entry.keyspace));
     let Some(placement) = keyspace.map(|entry| &entry.placement) else { return false };
     let ring = &snapshot.ring;
-    let [first, last] = [tokens.start(), tokens.end()].map(|it| ring.partition_of(*it).number());
+    let [first, last] =
+        [tokens.start(), tokens.end()].map(|token| ring.partition_of(*token).number());
     let mut partitions = (first..=last).filter_map(|number| ring.partitions().numbered(number));
     partitions.any(|partition| placement.old(partition).contains(&host))
 }

@@ -59,7 +59,7 @@ pub(super) fn static_row_tombstones(rows: &[(Bytes, Bytes)]) -> Vec<(Bytes, Byte
 /// read.
 pub(super) fn without_found_cells(write: &mut Write, local: Option<&Siblings>) {
     let Change::Cells(cells) = &mut write.change else { return };
-    let is_local = |version: &&Version| local.is_some_and(|it| it.versions().contains(version));
+    let is_local = |version: &&Version| local.is_some_and(|row| row.versions().contains(version));
     cells.found = (cells.found.as_ref())
         .map(|found| with_versions(found, found.versions().iter().filter(is_local).cloned()));
 }
@@ -71,7 +71,10 @@ pub(super) fn with_stamp_bugs(faults: Faults, mut stamped: Stamped) -> Stamped {
     let (Some(first), row) = (stamped.dot, &stamped.row) else { return stamped };
     plant!(faults, OneDotPerStatement, {
         let dot = |dot: Dot| if dot.actor == first.actor { dot.min(first) } else { dot };
-        let versions = row.versions().iter().map(|it| Version { dot: dot(it.dot), ..it.clone() });
+        let versions = row
+            .versions()
+            .iter()
+            .map(|version| Version { dot: dot(version.dot), ..version.clone() });
         stamped.row = with_versions(row, versions);
         return stamped;
     });
@@ -79,7 +82,8 @@ pub(super) fn with_stamp_bugs(faults: Faults, mut stamped: Stamped) -> Stamped {
         let is_reset = |version: &Version| {
             version.cell().is_some_and(|cell| matches!(cell.content, CellContent::Reset { .. }))
         };
-        stamped.row = with_versions(row, row.versions().iter().filter(|it| !is_reset(it)).cloned());
+        stamped.row =
+            with_versions(row, row.versions().iter().filter(|version| !is_reset(version)).cloned());
     });
     stamped
 }
@@ -101,7 +105,7 @@ fn with_versions(row: &Siblings, versions: impl Iterator<Item = Version>) -> Sib
 fn collapse(row: &Siblings) -> Siblings {
     let mut kept: Vec<_> = Vec::new();
     for version in row.versions() {
-        if !kept.iter().any(|it: &Version| it.columns == version.columns) {
+        if !kept.iter().any(|other: &Version| other.columns == version.columns) {
             kept.push(version.clone());
         }
     }

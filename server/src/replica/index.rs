@@ -192,11 +192,11 @@ impl ReplicaIndexes<'_> {
             SearchQuery::Terms(terms) => {
                 self.find_terms(&index, terms, &search.ranges, keys_max)?
             }
-            SearchQuery::View(it) => {
-                Some(self.find_in_view(&index, it, &search.ranges, keys_max)?)
+            SearchQuery::View(query) => {
+                Some(self.find_in_view(&index, query, &search.ranges, keys_max)?)
             }
-            SearchQuery::Nearest(it) => {
-                self.find_nearest(&index, it, &search.ranges, keys_max, is_wanted)?
+            SearchQuery::Nearest(query) => {
+                self.find_nearest(&index, query, &search.ranges, keys_max, is_wanted)?
             }
         };
         Ok(if index.is_retired() { None } else { found })
@@ -236,7 +236,7 @@ impl ReplicaIndexes<'_> {
                 break;
             }
             let is_candidate =
-                has_term(index, &mut check, &key, &entry[..], |it| search.contains(it));
+                has_term(index, &mut check, &key, &entry[..], |term| search.contains(term));
             keys.extend(is_candidate.then_some(key));
         }
         Ok(Some(Candidates { keys, frontier, next_score: None }))
@@ -255,7 +255,7 @@ impl ReplicaIndexes<'_> {
         // Rows are spread evenly over the tokens, and the build takes them in order.
         let share = |rest: KeyRange| {
             let tail = rest.start().get(entry::TABLE_EPOCH_LEN..).and_then(<[u8]>::first_chunk);
-            tail.map_or(0.0, |it| f64::from(u16::from_be_bytes(*it)) / 65_536.0)
+            tail.map_or(0.0, |prefix| f64::from(u16::from_be_bytes(*prefix)) / 65_536.0)
         };
         IndexState {
             is_built: unbuilt.is_none(),
@@ -301,10 +301,10 @@ fn has_term(
         Err(UnreadableRow) => true,
         Ok(Some(stored)) if matches(&stored) => {
             let visible = check.unshadowed(key, stored.clone());
-            visible.map_or(true, |it| it == stored || matches(&it))
+            visible.map_or(true, |visible| visible == stored || matches(&visible))
         }
         Ok(_) => {
-            if Entry::read(entry).is_some_and(|it| !it.is_for_any_term()) {
+            if Entry::read(entry).is_some_and(|entry| !entry.is_for_any_term()) {
                 index.suspects.push(entry);
             }
             false

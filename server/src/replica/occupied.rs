@@ -36,8 +36,9 @@ pub(crate) fn occupied_partitions(
                 break;
             }
         };
-        let (passed, rest) = wanted.split_at(wanted.partition_point(|it| *it <= partition));
-        occupied.extend(passed.last().filter(|it| **it == partition));
+        let (passed, rest) =
+            wanted.split_at(wanted.partition_point(|candidate| *candidate <= partition));
+        occupied.extend(passed.last().filter(|last| **last == partition));
         wanted = rest;
     }
     occupied
@@ -59,7 +60,8 @@ mod tests {
             wanted in btree_set(0..16_u16, 0..16),
         ) {
             let ring = Partitions::new(16).unwrap();
-            let (engine, mut batch) = (MemoryDisk::new().open(), Batch::default());
+            let engine = MemoryDisk::new().open();
+            let mut batch = Batch::default();
             for (table, number, is_last) in &rows {
                 let tokens = ring.tokens_of(ring.numbered(*number).unwrap());
                 let token = if *is_last { *tokens.end() } else { *tokens.start() };
@@ -70,7 +72,9 @@ mod tests {
             let mut wanted: Vec<_> = ring.iter().filter(|p| wanted.contains(&p.number())).collect();
             let table_epoch = TableEpoch { table: 1, epoch: 0 };
             let found = occupied_partitions(&engine, Family::Rows, table_epoch, ring, &wanted);
-            wanted.retain(|it| rows.iter().any(|row| (row.0, row.1) == (1, it.number())));
+            wanted.retain(|partition| {
+                rows.iter().any(|row| (row.0, row.1) == (1, partition.number()))
+            });
             prop_assert_eq!(found, wanted);
         }
     }

@@ -173,8 +173,10 @@ impl Replica {
 
     /// Whether the group may have an old proposal, whose recovery could bring back a deleted row.
     pub fn has_old_proposal(&self, group: GroupId, now_us: i64) -> bool {
-        let is_old = |it: &ProposedRows| now_us.saturating_sub(it.created_us) >= PURGE_DELAY_AGE_US;
-        self.group_state(group).is_none_or(|it| it.proposals().iter().any(|it| is_old(&it.value)))
+        let is_old =
+            |rows: &ProposedRows| now_us.saturating_sub(rows.created_us) >= PURGE_DELAY_AGE_US;
+        self.group_state(group)
+            .is_none_or(|state| state.proposals().iter().any(|proposal| is_old(&proposal.value)))
     }
 
     /// Calls `visit` for each group that has a record, with its state if that is readable.
@@ -311,7 +313,8 @@ impl Listener<VoteOutcome> for Voted {
         }
         if let Some(sender) = self.sender {
             // The proposer may have stopped waiting.
-            let _ = sender.send(outcome.unwrap_or_else(|it| Err(VoteFailure::Write(it.into()))));
+            let _ =
+                sender.send(outcome.unwrap_or_else(|error| Err(VoteFailure::Write(error.into()))));
         }
     }
 }
@@ -348,8 +351,10 @@ impl From<Rejected> for VoteFailure {
 }
 
 fn encode(state: &GroupState) -> Vec<u8> {
-    let proposals =
-        state.proposals().iter().map(|it| RECORD_BYTES + it.key.len() + it.value.rows.len());
+    let proposals = state
+        .proposals()
+        .iter()
+        .map(|proposal| RECORD_BYTES + proposal.key.len() + proposal.value.rows.len());
     let mut record = Vec::with_capacity(RECORD_BYTES + proposals.sum::<usize>());
     record.push(VERSION);
     let record = postcard::to_extend(state, record);

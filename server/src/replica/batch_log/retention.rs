@@ -74,9 +74,10 @@ impl BatchLog {
             paused_until: watch::Sender::new(None),
         });
         let all = &mut self.state.kept.lock().retained;
-        all.retain(|it| it.strong_count() > 0);
+        all.retain(|retained| retained.strong_count() > 0);
         all.push(Arc::downgrade(&retained));
-        let (log, engine) = (Arc::clone(&self.state), Arc::clone(&self.engine));
+        let log = Arc::clone(&self.state);
+        let engine = Arc::clone(&self.engine);
         Retention { retained, log, engine, cut: BTreeSet::new() }
     }
 
@@ -102,9 +103,9 @@ impl BatchLog {
     /// Waits until the pauses after the cuts are over. Call this between storing a batch and
     /// acknowledging it. A later cut has the batch, so its pause does not apply.
     pub(super) async fn wait_for_cut(&self) {
-        let pause_of = |it: &Arc<Retained>| {
-            let until = (*it.paused_until.borrow())?;
-            Some((until, it.paused_until.subscribe()))
+        let pause_of = |retained: &Arc<Retained>| {
+            let until = (*retained.paused_until.borrow())?;
+            Some((until, retained.paused_until.subscribe()))
         };
         let pauses: Vec<_> = self.retentions().iter().filter_map(pause_of).collect();
         for (until, mut pause) in pauses {

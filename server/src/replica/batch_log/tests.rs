@@ -35,7 +35,7 @@ async fn the_first_holder_replays_first_and_failed_replays_back_off() {
     let log = log(&MemoryDisk::new());
     log.keep(host(1), id(1), batch(&[1, 2])).await.unwrap();
     log.keep(host(1), id(2), batch(&[2, 1])).await.unwrap();
-    assert_eq!(due(&log).into_iter().find(|(_, it)| *it == id(1)), Some((5, id(1))));
+    assert_eq!(due(&log).into_iter().find(|(_, batch_id)| *batch_id == id(1)), Some((5, id(1))));
     log.forget(id(1), false).await.unwrap();
     log.put_off(id(2));
     log.put_off(id(2));
@@ -82,7 +82,8 @@ async fn a_withdrawn_batch_is_rejected_when_it_arrives_late() {
 #[tokio::test]
 async fn a_batch_stored_right_after_its_deletion_stays_in_the_index() {
     let log = log(&MemoryDisk::new());
-    let (forget, keep) = (log.forget(id(1), false), log.keep(host(1), id(1), batch(&[1])));
+    let forget = log.forget(id(1), false);
+    let keep = log.keep(host(1), id(1), batch(&[1]));
     assert_eq!(futures::future::join(forget, keep).await, (Ok(true), Ok(())));
     assert!(log.read(id(1)).unwrap().is_some());
     assert_eq!(due(&log).first(), Some(&(5, id(1))));

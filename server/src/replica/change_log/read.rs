@@ -89,16 +89,20 @@ impl Replica {
     /// # Errors
     /// [`LogUnavailable`].
     pub async fn read_log(self: &Arc<Self>, query: LogQuery) -> Result<LogAnswer, LogUnavailable> {
-        let (logs, log, store) = (self.commits.logs(), query.log, query.store);
+        let logs = self.commits.logs();
+        let log = query.log;
+        let store = query.store;
         let check = || {
             let identity = self.store_identity();
-            let is_known =
-                logs.snapshot().is_some_and(|it| it.value.change_logs.get(log).is_some());
+            let is_known = logs
+                .snapshot()
+                .is_some_and(|snapshot| snapshot.value.change_logs.get(log).is_some());
             let is_served = identity.store == store && identity.is_confirmed && is_known;
             is_served.then_some(()).ok_or(LogUnavailable)
         };
         check()?;
-        let (runs, engine) = (self.commits.runs(), self.engine().as_ref());
+        let runs = self.commits.runs();
+        let engine = self.engine().as_ref();
         if query.place.is_some_and(|place| !runs.has(engine, place, self.faults)) {
             return Ok(LogAnswer::RolledBack);
         }
@@ -122,7 +126,9 @@ impl Reader<'_> {
     fn log_page(&self, query: &LogQuery) -> Result<LogAnswer, FetchFailure> {
         let logs = self.replica.commits.logs();
         let id = LocalLogId::new(query.log, query.store);
-        let (last, now_us, trimmed) = (logs.last(), logs.now_us(), logs.head(id).trimmed);
+        let last = logs.last();
+        let now_us = logs.now_us();
+        let trimmed = logs.head(id).trimmed;
         let cursor = query.cursor.as_ref().unwrap_or(const { &Cursor::START });
         let mut is_rolled_back = matches!(*cursor, Cursor::After { number, .. } if number > last);
         plant!(self.replica.faults, OneTimeAsPosition, is_rolled_back = false);
@@ -150,7 +156,8 @@ impl Reader<'_> {
             }
         })?;
         failure.map_or(Ok(()), Err)?;
-        if let Some(entry) = page.page.entries.iter().find(|it| !repair::is_sound(&it.value)) {
+        if let Some(entry) = page.page.entries.iter().find(|entry| !repair::is_sound(&entry.value))
+        {
             return Err(self.replica.counters.damaged(&entry.key, &"a logged row is damaged"));
         }
         // Entries may have been removed during the scan.
@@ -182,7 +189,8 @@ impl<'a> PageBuilder<'a> {
     }
 
     fn add(&mut self, entry: &StoredEntry<'_>) -> ControlFlow<()> {
-        let (StoredEntry { number, row, .. }, query) = (*entry, self.query);
+        let StoredEntry { number, row, .. } = *entry;
+        let query = self.query;
         let bytes = LogQuery::size_of(row.key, row.value);
         if !self.is_needed(entry) {
             self.skipped_bytes += bytes;
@@ -210,8 +218,10 @@ impl<'a> PageBuilder<'a> {
 
     fn is_needed(&self, entry: &StoredEntry<'_>) -> bool {
         let LogQuery { passed, tokens: (first, last), .. } = self.query;
-        let is_passed = |(store, number)| passed.get(&store).is_some_and(|it| *it >= number);
-        RowKey::token_of(entry.row.key).is_none_or(|it| (*first..=*last).contains(&it.value()))
+        let is_passed =
+            |(store, number)| passed.get(&store).is_some_and(|last_passed| *last_passed >= number);
+        RowKey::token_of(entry.row.key)
+            .is_none_or(|token| (*first..=*last).contains(&token.value()))
             && !entry.row.origin.is_some_and(is_passed)
             && !self.delivered.contains(&entry.number)
     }

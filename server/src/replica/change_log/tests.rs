@@ -50,7 +50,7 @@ impl Lab {
         let row = inserted_row(1);
         let key =
             |token| RowKey::new(TableEpoch { table: 0, epoch: 0 }, Token::new(token), b"k", b"");
-        let rows = tokens.into_iter().map(|it| (key(it).into(), Bytes::from(row.encode())));
+        let rows = tokens.into_iter().map(|token| (key(token).into(), Bytes::from(row.encode())));
         self.replica.apply(rows.collect(), cause, &[]).await.unwrap();
     }
 
@@ -109,7 +109,7 @@ async fn writes_and_repairs_are_logged_and_survive_a_crash() {
     let lab = Lab::open(&disk).await;
     let page = lab.page(lab.query(Cursor::START)).await;
     assert_eq!((tokens(&page), page.until, lab.head()), (vec![1, 4], head.1.last, head));
-    assert_eq!(page.entries.iter().map(|it| it.is_repair).collect::<Vec<_>>(), [false, true]);
+    assert_eq!(page.entries.iter().map(|entry| entry.is_repair).collect::<Vec<_>>(), [false, true]);
     let beyond = lab.replica.read_log(lab.query(Cursor::after(page.until + 1))).await;
     assert_eq!(beyond, Ok(LogAnswer::RolledBack));
 }
@@ -138,7 +138,8 @@ async fn a_page_obeys_its_tokens_and_limits() {
 async fn trimming_by_size_keeps_the_most_entries_that_fit_and_refuses_older_cursors() {
     let lab = Lab::open(&MemoryDisk::new()).await;
     lab.write(0..50, Cause::Write).await;
-    let (all, entry_bytes) = (lab.page(lab.query(Cursor::START)).await, lab.head().1.bytes() / 50);
+    let all = lab.page(lab.query(Cursor::START)).await;
+    let entry_bytes = lab.head().1.bytes() / 50;
     for kept in [49, 30, 29, 1, 0_usize] {
         let bytes = kept as u64 * entry_bytes;
         let point = lab.replica.entry_before_last_bytes(lab.head(), bytes + 1).unwrap();
@@ -156,7 +157,8 @@ async fn trimming_by_size_keeps_the_most_entries_that_fit_and_refuses_older_curs
 async fn a_new_store_id_begins_an_empty_log_and_the_old_one_can_be_removed() {
     let lab = Lab::open(&MemoryDisk::new()).await;
     lab.write([1], Cause::Write).await;
-    let (old, (old_id, _)) = (lab.query(Cursor::START), lab.head());
+    let old = lab.query(Cursor::START);
+    let (old_id, _) = lab.head();
     lab.replica.renew_store(StoreId(78)).await.unwrap();
     lab.write([2], Cause::Write).await;
     assert_eq!(lab.replica.read_log(old).await, Err(LogUnavailable));
@@ -169,15 +171,16 @@ async fn a_new_store_id_begins_an_empty_log_and_the_old_one_can_be_removed() {
 
 #[tokio::test]
 async fn inherited_entries_keep_their_ids_and_are_skipped_up_to_the_cursor_of_their_store() {
-    let (leaving, heir) =
-        (Lab::open(&MemoryDisk::new()).await, Lab::open(&MemoryDisk::new()).await);
+    let leaving = Lab::open(&MemoryDisk::new()).await;
+    let heir = Lab::open(&MemoryDisk::new()).await;
     leaving.write(1..=3, Cause::Write).await;
-    let (entries, store) = (leaving.page(leaving.query(Cursor::START)).await.entries, StoreId(5));
+    let entries = leaving.page(leaving.query(Cursor::START)).await.entries;
+    let store = StoreId(5);
     let handed = HandedEntries { log: leaving.log, store, entries: entries.clone() };
     heir.replica.inherit(handed).await.unwrap();
     let passed = [(store, entries[1].number)].into();
     let page = heir.page(LogQuery { passed, ..heir.query(Cursor::START) }).await;
-    let found: Vec<_> = page.entries.iter().map(|it| (it.id, it.is_inherited)).collect();
+    let found: Vec<_> = page.entries.iter().map(|entry| (entry.id, entry.is_inherited)).collect();
     assert_eq!(found, [(entries[2].id, true)]);
 }
 

@@ -57,7 +57,9 @@ impl Replica {
         (id, head): (LocalLogId, LogHead),
         bytes: u64,
     ) -> Result<TrimPoint, EngineError> {
-        let (mut after, mut until, mut found) = (head.trimmed, head.last, (head.last, head.end));
+        let mut after = head.trimmed;
+        let mut until = head.last;
+        let mut found = (head.last, head.end);
         while after < until {
             let middle = after.midpoint(until);
             match self.first_entry(&id.range(middle, until), Order::Forward)? {

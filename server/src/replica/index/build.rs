@@ -47,7 +47,8 @@ impl ReplicaIndexes<'_> {
         let tables = snapshot.keyspaces.values().flat_map(|keyspace| keyspace.tables.values());
         let mut missing: BTreeMap<IndexId, (&Table, IndexSubject)> = tables
             .flat_map(|table| {
-                IndexSubject::all_of(table).map(move |it| (it.id(), (table.as_ref(), it)))
+                IndexSubject::all_of(table)
+                    .map(move |subject| (subject.id(), (table.as_ref(), subject)))
             })
             .collect();
         let mut obsolete = stored_ids(self.replica.engine.as_ref())?;
@@ -112,15 +113,17 @@ impl ReplicaIndexes<'_> {
         index: &Arc<LocalIndex>,
         rest: KeyRange,
     ) -> Result<IndexPiece, EngineError> {
-        let (engine, index, rows_max) =
-            (Arc::clone(&self.replica.engine), Arc::clone(index), self.replica.piece_rows);
+        let engine = Arc::clone(&self.replica.engine);
+        let index = Arc::clone(index);
+        let rows_max = self.replica.piece_rows;
         let read = move || IndexPiece::read(engine.as_ref(), index, &rest, rows_max);
         self.replica.run_long(read).await.unwrap_or(Err(EngineError::Closed))
     }
 
     async fn store_piece(&self, piece: IndexPiece) -> Result<(), IndexError> {
         let IndexPiece { build, file, count } = piece;
-        let (index, progress) = (Arc::clone(&build.index), build.progress.clone());
+        let index = Arc::clone(&build.index);
+        let progress = build.progress.clone();
         if let Some(file) = file.map(Arc::new) {
             let ingest = || IngestEntries(Arc::clone(&index), Arc::clone(&file));
             while !self.replica.commits.commit(ingest()).await?? {
@@ -149,8 +152,11 @@ impl IndexPiece {
         rest: &KeyRange,
         rows_max: Option<usize>,
     ) -> Result<Self, EngineError> {
-        let (mut left, mut entry_bytes, mut row_bytes) = (rows_max.unwrap_or(usize::MAX), 0, 0);
-        let (mut entries, mut cursor) = (Vec::new(), None);
+        let mut left = rows_max.unwrap_or(usize::MAX);
+        let mut entry_bytes = 0;
+        let mut row_bytes = 0;
+        let mut entries = Vec::new();
+        let mut cursor = None;
         engine.scan_once(Family::Rows, rest, Order::Forward, &mut |key, value| {
             let key = Bytes::copy_from_slice(key);
             if left == 0 || entry_bytes >= PIECE_ENTRY_BYTES || row_bytes >= PIECE_ROW_BYTES {
@@ -167,7 +173,8 @@ impl IndexPiece {
         })?;
         entries.sort_unstable();
         entries.dedup();
-        let (count, mut file) = (entries.len() as u64, None);
+        let count = entries.len() as u64;
+        let mut file = None;
         if entry_bytes >= rows_max.map_or(FILE_BYTES_MIN, |_| 1) {
             let entries = std::mem::take(&mut entries);
             let mut rows = entries.iter().map(|entry| (entry.as_ref(), &[][..]));

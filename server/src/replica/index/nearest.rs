@@ -75,9 +75,11 @@ impl ReplicaIndexes<'_> {
         let Ranking { index, query, keys_max, .. } = *ranking;
         let cache = index.vectors.load_full().filter(|cache| cache.is_loaded());
         let Some(cache) = cache else { return Ok(false) };
-        let changes = cache.changed().first(CHANGES_MAX).filter(|it| it.len() < CHANGES_MAX);
+        let changes =
+            cache.changed().first(CHANGES_MAX).filter(|changes| changes.len() < CHANGES_MAX);
         // The commit loop does not report changes to a cache that was discarded meanwhile.
-        let is_current = index.vectors.load().as_ref().is_some_and(|it| Arc::ptr_eq(it, &cache));
+        let is_current =
+            index.vectors.load().as_ref().is_some_and(|current| Arc::ptr_eq(current, &cache));
         let Some(changes) = changes.filter(|_| is_current) else { return Ok(false) };
         cache.search_unlinked(query, |score, key| {
             plant!(self.replica.faults, SkipUnlinked, return);
@@ -113,7 +115,8 @@ impl ReplicaIndexes<'_> {
         ranking: &mut Ranking<'_>,
         is_wanted: &dyn Fn() -> bool,
     ) -> Result<bool, FetchFailure> {
-        let (stopwatch, mut is_whole) = (Stopwatch::start(), Ok(true));
+        let stopwatch = Stopwatch::start();
+        let mut is_whole = Ok(true);
         let snapshot = self.replica.engine.snapshot(Tier::Disk);
         let snapshot = snapshot.map_err(|error| self.replica.counters.damaged(&[], &error))?;
         let mut reader = vector_reader(snapshot.as_ref(), ranking.index);
@@ -121,7 +124,7 @@ impl ReplicaIndexes<'_> {
             let scanned = snapshot.scan(range, Order::Forward, &mut |key, value| {
                 let key = Bytes::copy_from_slice(key);
                 let vectors = reader(&key, Bytes::copy_from_slice(value));
-                let scored = vectors.map(|it| ranking.score(&key, &it));
+                let scored = vectors.map(|vectors| ranking.score(&key, &vectors));
                 is_whole = scored.map(|()| stopwatch.elapsed() < SCAN_MAX && is_wanted());
                 if is_whole == Ok(true) {
                     ControlFlow::Continue(())
@@ -141,7 +144,7 @@ impl ReplicaIndexes<'_> {
 impl Ranking<'_> {
     /// Offers a row with the best score of its vectors.
     fn score(&mut self, key: &Bytes, vectors: &[Vec<f32>]) {
-        let scores = vectors.iter().filter_map(|it| self.similarity.score(self.query, it));
+        let scores = vectors.iter().filter_map(|vector| self.similarity.score(self.query, vector));
         if let Some(score) = scores.reduce(f32::max) {
             self.offer(score, key);
         }

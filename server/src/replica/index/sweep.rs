@@ -98,7 +98,10 @@ impl ReplicaIndexes<'_> {
     pub async fn sweep_piece(&self, sweep: &mut Sweep) -> Result<bool, IndexError> {
         let is_hurried = self.is_sweep_urgent(&sweep.index);
         let count = if is_hurried { HURRIED_PIECE_ENTRIES } else { PIECE_ENTRIES };
-        let (mut entries, mut bytes, mut seen, mut last) = (Vec::new(), 0, sweep.seen, None);
+        let mut entries = Vec::new();
+        let mut bytes = 0;
+        let mut seen = sweep.seen;
+        let mut last = None;
         self.replica.engine.scan_once(
             Family::Derived,
             &sweep.rest,
@@ -166,7 +169,9 @@ impl ReplicaIndexes<'_> {
         } else {
             (self.replica.piece_rows(REMOVE_COST), COMMIT_ROW_BYTES)
         };
-        let (mut stale, mut row_bytes, mut count) = (Vec::new(), 0, 0);
+        let mut stale = Vec::new();
+        let mut row_bytes = 0;
+        let mut count = 0;
         let mut turn_end = ROW_BYTES_PER_TURN;
         for (number, entry) in (1_usize..).zip(entries) {
             if number.is_multiple_of(CHECKS_PER_TURN) || check.read_bytes() >= turn_end {

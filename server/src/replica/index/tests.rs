@@ -58,8 +58,8 @@ impl Lab {
     /// Returns the operand that replaces the set.
     fn operand(&mut self, elements: impl IntoIterator<Item = i32>) -> Bytes {
         self.timestamp += 2;
-        let (stamp, mut row) =
-            (WriteStamp { timestamp: self.timestamp, operation: 0 }, Row::default());
+        let stamp = WriteStamp { timestamp: self.timestamp, operation: 0 };
+        let mut row = Row::default();
         let column = self.snapshot.table("app", "t").unwrap().indexes[0].column.0;
         row.delete(self.timestamp - 1);
         for element in elements {
@@ -77,8 +77,12 @@ impl Lab {
     /// Returns the search for the elements from `low` to `high`, inclusive.
     fn query(&mut self, low: i32, high: i32) -> Arc<SearchQuery> {
         let mut term = |element| {
-            let (operand, mut term) = (self.operand([element]), Vec::new());
-            self.index().indexer.terms(&key(0), &operand, &mut |it| term = it.to_vec()).unwrap();
+            let operand = self.operand([element]);
+            let mut term = Vec::new();
+            self.index()
+                .indexer
+                .terms(&key(0), &operand, &mut |found| term = found.to_vec())
+                .unwrap();
             TermRange::of_term(&term)
         };
         let terms = vec![TermRange { start: term(low).start, end: term(high).end }];
@@ -87,9 +91,12 @@ impl Lab {
 
     /// Returns the keys of all pages, or `None` if the index declines.
     async fn find(&mut self, (low, high): (i32, i32), keys_max: u32) -> Option<Vec<Bytes>> {
-        let (query, mut range, mut keys) = (self.query(low, high), TABLE_EPOCH.range(), Vec::new());
+        let query = self.query(low, high);
+        let mut range = TABLE_EPOCH.range();
+        let mut keys = Vec::new();
         loop {
-            let (ranges, query) = (vec![range.clone()], Arc::clone(&query));
+            let ranges = vec![range.clone()];
+            let query = Arc::clone(&query);
             let search = LocalSearch { table_epoch: TABLE_EPOCH, ranges, query, keys_max };
             let found = self.replica.indexes().search(search).await.unwrap()?;
             assert!(found.keys.len() <= keys_max as usize);
@@ -140,7 +147,8 @@ fn key(row: u32) -> Bytes {
 
 #[tokio::test]
 async fn searches_find_exactly_the_matching_rows_and_a_sweep_leaves_exactly_their_entries() {
-    let (mut lab, random) = (Lab::open(&MemoryDisk::new()), Random::seeded(45));
+    let mut lab = Lab::open(&MemoryDisk::new());
+    let random = Random::seeded(45);
     let below = |end| u16::try_from(random.below(end)).unwrap();
     let mut rows: BTreeMap<Bytes, BTreeSet<i32>> = BTreeMap::new();
     for step in 0..3_000 {
@@ -155,7 +163,8 @@ async fn searches_find_exactly_the_matching_rows_and_a_sweep_leaves_exactly_thei
             _ if step % 40 == 0 => {
                 let low = i32::from(below(12));
                 let high = low + i32::from(below(3));
-                let matching = rows.iter().filter(|(_, it)| it.range(low..=high).next().is_some());
+                let matching =
+                    rows.iter().filter(|(_, elements)| elements.range(low..=high).next().is_some());
                 let expected = matching.map(|(key, _)| key.clone()).collect();
                 assert_eq!(lab.find((low, high), 1 + u32::from(below(50))).await, Some(expected));
             }
@@ -172,7 +181,8 @@ async fn searches_find_exactly_the_matching_rows_and_a_sweep_leaves_exactly_thei
 #[tokio::test]
 async fn a_sweep_keeps_up_with_overwrites_between_its_pieces() {
     const ROWS: u32 = 5_000;
-    let (mut lab, mut sweep) = (Lab::with_index().await, None);
+    let mut lab = Lab::with_index().await;
+    let mut sweep = None;
     for value in 0..12 {
         let rows = (0..ROWS).map(|row| (key(row), lab.operand([value]))).collect();
         lab.replica.apply(rows, Cause::Write, &[]).await.unwrap();
@@ -294,9 +304,10 @@ async fn a_row_with_too_many_terms_has_one_entry_until_it_shrinks() {
     assert_eq!(lab.find((-1, -1), 9).await, Some(Vec::new()));
 
     // Tombstones remove all elements but one, whose entry the cleanup must then write.
-    let (mut row, stamp) = (Row::default(), WriteStamp { timestamp: 99, operation: 0 });
+    let mut row = Row::default();
+    let stamp = WriteStamp { timestamp: 99, operation: 0 };
     let column = lab.index().definition.index.as_index().unwrap().column.0;
-    for element in (0..50_000_i32).filter(|it| *it != 77) {
+    for element in (0..50_000_i32).filter(|element| *element != 77) {
         let path = Bytes::copy_from_slice(&element.to_be_bytes());
         row.set_element(column, path, stamp, Expiry::Never, None);
     }

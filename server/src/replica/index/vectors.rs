@@ -30,7 +30,8 @@ impl ReplicaIndexes<'_> {
         let snapshot = self.replica.engine.snapshot(Tier::Disk)?;
         let mut reader = vector_reader(snapshot.as_ref(), index);
         self.replica.engine.scan_once(Family::Rows, range, Order::Forward, &mut |key, value| {
-            let (key, value) = (Bytes::copy_from_slice(key), Bytes::copy_from_slice(value));
+            let key = Bytes::copy_from_slice(key);
+            let value = Bytes::copy_from_slice(value);
             left = left.saturating_sub(1);
             let copied = self.set_vectors(cache, &key, reader(&key, value));
             rest = copied.map(|()| (left == 0).then(|| range.after(&key)));
@@ -51,12 +52,12 @@ impl ReplicaIndexes<'_> {
         let mut reader = vector_reader(snapshot.as_ref(), index);
         for (key, number) in &changes {
             let value = snapshot.get(key)?;
-            if let Some(ranges) = value.as_ref().and_then(|it| range_tombstones(index, it)) {
+            if let Some(ranges) = value.as_ref().and_then(|value| range_tombstones(index, value)) {
                 // Their key is the prefix of the CQL partition, which the clustering keys follow.
                 let is_covered = |row: &[u8]| ranges.at(&row[key.len()..]).is_some();
                 cache.note_range(&KeyRange::prefix(key.clone()), is_covered);
             }
-            self.set_vectors(cache, key, value.map_or(Ok(Vec::new()), |it| reader(key, it)))?;
+            self.set_vectors(cache, key, value.map_or(Ok(Vec::new()), |value| reader(key, value)))?;
             cache.changed().finish(key, *number);
         }
         if changes.len() == COPIED_ROWS || cache.expand_removal() {
@@ -118,7 +119,7 @@ pub(super) fn vector_reader<'a>(
         // If the tombstones are unreadable, the vectors are only extra candidates.
         let value = check.unshadowed(key, value.clone()).unwrap_or(value);
         let mut vectors = Vec::new();
-        index.indexer.vectors(key, &value, &mut |it| vectors.push(it.to_vec()))?;
+        index.indexer.vectors(key, &value, &mut |vector| vectors.push(vector.to_vec()))?;
         Ok(vectors)
     }
 }

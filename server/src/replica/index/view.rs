@@ -23,7 +23,7 @@ const ROW_BYTES_MAX: usize = 4 << 20;
 impl Candidates {
     /// Returns the keys in the view and in the base table that a search of a view has found.
     pub fn view_and_row_keys(&self, table_epoch: TableEpoch) -> Vec<(Bytes, Bytes)> {
-        self.keys.iter().filter_map(|it| entry::view_and_row_key(table_epoch, it)).collect()
+        self.keys.iter().filter_map(|key| entry::view_and_row_key(table_epoch, key)).collect()
     }
 }
 
@@ -51,7 +51,7 @@ impl ReplicaIndexes<'_> {
         let mut damaged: Option<Bytes> = None;
         walk(&of_damaged, Order::Forward, &mut |key, _| {
             index.suspects.push(key);
-            let row = Entry::read(key).map(|it| entry::row_key(index.table_epoch(), it.tail));
+            let row = Entry::read(key).map(|entry| entry::row_key(index.table_epoch(), entry.tail));
             damaged = damaged.take().or(row.filter(is_asked));
             ControlFlow::Continue(())
         })?;
@@ -62,8 +62,10 @@ impl ReplicaIndexes<'_> {
         let visits_max =
             if self.replica.is_simulated() { VISITS_MAX_SIMULATED } else { VISITS_MAX };
         let mut check = RowCheck::new(index, |key| snapshot.get(key));
-        let (mut found, mut last) = (Candidates::default(), Bytes::new());
-        let (mut visits, mut bytes) = (0, 0);
+        let mut found = Candidates::default();
+        let mut last = Bytes::new();
+        let mut visits = 0;
+        let mut bytes = 0;
         let mut meter = GapMeter::new(snapshot.as_ref(), &of_terms, search.order());
         walk(&of_terms, search.order(), &mut |key, _| {
             meter.move_to(key);

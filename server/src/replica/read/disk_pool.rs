@@ -42,9 +42,11 @@ impl DiskPool {
     /// Creates a pool on the blocking threads of `runtime`.
     pub fn new(runtime: Handle) -> Self {
         let permits = |count| Arc::new(Semaphore::new(count));
-        let (threads, reads) = (permits(THREADS_MAX), permits(READS_MAX));
+        let threads = permits(THREADS_MAX);
+        let reads = permits(READS_MAX);
         let waiting_bytes = permits(WAITING_BYTES_MAX as usize);
-        let (scans, bulk) = (runtime.clone(), Semaphore::new(THREADS_MAX / 2));
+        let scans = runtime.clone();
+        let bulk = Semaphore::new(THREADS_MAX / 2);
         Self { scans, runtime, simulated: None, threads, reads, waiting_bytes, bulk }
     }
 
@@ -106,7 +108,8 @@ impl DiskPool {
         place: OwnedSemaphorePermit,
         read: impl FnOnce() -> T + Send + 'static,
     ) -> Option<T> {
-        let (pool, (sender, receiver)) = (Arc::clone(self), oneshot::channel());
+        let pool = Arc::clone(self);
+        let (sender, receiver) = oneshot::channel();
         // A separate task takes the permit, so a caller that stops polling cannot block the pool.
         self.runtime.spawn(async move {
             let permits = (place, Arc::clone(&pool.threads).acquire_owned().await);
@@ -164,10 +167,12 @@ mod tests {
     async fn a_stuck_disk_takes_a_bounded_number_of_threads_and_holds_back_no_write() {
         const WRITES: usize = 10 * WAITING_BYTES_MAX as usize / WAITING_BYTES_MIN;
         let pool = Arc::new(DiskPool::new(Handle::current()));
-        let (disk, started) = (Arc::new(RwLock::new(())), Arc::new(AtomicUsize::new(0)));
+        let disk = Arc::new(RwLock::new(()));
+        let started = Arc::new(AtomicUsize::new(0));
         let (release, released) = std::sync::mpsc::channel::<()>();
         let (sender, mut submitted) = mpsc::unbounded_channel();
-        let (stuck, is_stuck) = (Arc::clone(&disk), sender.clone());
+        let stuck = Arc::clone(&disk);
+        let is_stuck = sender.clone();
         tokio::task::spawn_blocking(move || {
             let _stuck = stuck.write();
             is_stuck.send(()).unwrap();
@@ -175,7 +180,9 @@ mod tests {
         });
         submitted.recv().await.unwrap();
         for _ in 0..WRITES {
-            let (disk, started, sender) = (Arc::clone(&disk), Arc::clone(&started), sender.clone());
+            let disk = Arc::clone(&disk);
+            let started = Arc::clone(&started);
+            let sender = sender.clone();
             let prefetch = move || {
                 started.fetch_add(1, Ordering::Relaxed);
                 drop(disk.read());

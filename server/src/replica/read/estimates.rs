@@ -32,7 +32,8 @@ impl Replica {
         tokens: &RangeInclusive<Token>,
     ) -> Result<(u64, u64), EngineError> {
         let mut rest = table.range_of_tokens(tokens);
-        let (mut count, mut bytes) = (0, 0);
+        let mut count = 0;
+        let mut bytes = 0;
         while let Some(found) = first_partition(self.engine.as_ref(), &rest)? {
             count += 1;
             bytes += found.bytes;
@@ -58,7 +59,9 @@ struct Sampled {
 
 /// Measures the first CQL partition in a range.
 fn first_partition(engine: &dyn Engine, range: &KeyRange) -> Result<Option<Sampled>, EngineError> {
-    let (mut found, mut rows, mut is_whole) = (None::<Sampled>, 0, true);
+    let mut found = None::<Sampled>;
+    let mut rows = 0;
+    let mut is_whole = true;
     engine.scan_once(Family::Rows, range, Order::Forward, &mut |key, value| {
         if found.is_none() {
             let Ok(row) = RowKey::read(Bytes::copy_from_slice(key)) else {

@@ -53,7 +53,7 @@ impl Reader<'_> {
             return Ok(RowCopy::new(conflict).digest());
         };
         RowCopy::digest_of(conflict, &row)
-            .map_err(|it| self.replica.counters.damaged(key.as_ref(), &it))
+            .map_err(|error| self.replica.counters.damaged(key.as_ref(), &error))
     }
 
     /// Like [`Reader::scan_range`], but decodes the rows.
@@ -171,7 +171,8 @@ impl Reader<'_> {
         source: ReadSource<'_>,
         key: &RowKey,
     ) -> Result<Option<i64>, FetchFailure> {
-        let (engine, clustering) = (self.replica.engine.as_ref(), key.clustering());
+        let engine = self.replica.engine.as_ref();
+        let clustering = key.clustering();
         let prefix = &key.as_bytes()[..key.as_bytes().len() - clustering.len()];
         let index = match source {
             ReadSource::Latest => self.replica.range_index(),
@@ -180,7 +181,7 @@ impl Reader<'_> {
                 None => None,
             },
         };
-        if let Some(found) = index.and_then(|it| it.deletion_at(engine, prefix, clustering)) {
+        if let Some(found) = index.and_then(|index| index.deletion_at(engine, prefix, clustering)) {
             return Ok(found.timestamp);
         }
         let head = self.read(source, prefix, |value| {

@@ -135,7 +135,8 @@ impl EncodedPage {
 
 impl From<&ReplicaPage> for EncodedPage {
     fn from(page: &ReplicaPage) -> Self {
-        let (heads, has_more) = (page.heads.clone(), page.has_more);
+        let heads = page.heads.clone();
+        let has_more = page.has_more;
         let mut builder = PageBuilder { heads, has_more, ..PageBuilder::default() };
         page.rows.iter().for_each(|(key, row)| builder.push(key, &row.encode()));
         builder.finish()

@@ -126,7 +126,8 @@ impl PartitionCache {
     /// Creates a cache that uses about `bytes_max` bytes at most.
     pub(in crate::replica) fn new(bytes_max: usize) -> Self {
         let shard = |_| {
-            let (bytes, lifecycle) = ((bytes_max / SHARDS) as u64, DefaultLifecycle::default());
+            let bytes = (bytes_max / SHARDS) as u64;
+            let lifecycle = DefaultLifecycle::default();
             Mutex::new(Cache::with(bytes, PageWeight, RandomState::new(), lifecycle))
         };
         Self { shards: std::array::from_fn(shard) }
@@ -135,7 +136,8 @@ impl PartitionCache {
     /// Returns the memory that the cache uses.
     pub(in crate::replica) fn part(&self) -> MemoryUse {
         let sum = |of: fn(&Shard) -> u64| {
-            usize::try_from(self.shards.iter().map(|it| of(&it.lock())).sum::<u64>()).unwrap_or(0)
+            usize::try_from(self.shards.iter().map(|shard| of(&shard.lock())).sum::<u64>())
+                .unwrap_or(0)
         };
         MemoryUse::of_cache("partition_cache", sum(Shard::weight), sum(Shard::capacity))
     }
@@ -148,7 +150,7 @@ impl PartitionCache {
     ) -> Option<Arc<EncodedPage>> {
         let mut shard = self.shard_of(head);
         let mut pages = shard.get_mut(head)?;
-        let at = pages.iter().position(|it| it.query == *query)?;
+        let at = pages.iter().position(|page| page.query == *query)?;
         pages[at..].rotate_left(1);
         let cached = pages.last_mut()?;
         cached.unread_cost = 0;
@@ -162,7 +164,7 @@ impl PartitionCache {
             return;
         }
         let mut pages = take_pages(&mut shard, head).unwrap_or_default();
-        pages.retain(|it| it.query != cached.query);
+        pages.retain(|page| page.query != cached.query);
         pages.drain(..pages.len().saturating_sub(PAGES_MAX - 1));
         pages.reserve_exact(1);
         pages.push(cached);

@@ -59,11 +59,12 @@ pub(in crate::replica) struct Prefetch<'a> {
 impl Prefetch<'_> {
     /// Loads the rows, and then calls `submit`, which queues a write of `bytes`.
     pub(in crate::replica) fn then(self, bytes: usize, submit: impl FnOnce() + Send + 'static) {
-        let (engine, keys) = (Arc::clone(&self.replica.engine), self.keys);
+        let engine = Arc::clone(&self.replica.engine);
+        let keys = self.keys;
         self.replica.counters.pooled_reads.increment();
         // After an error the commit loop fails in the same way, and reports it.
         let load =
-            move || _ = keys.iter().try_for_each(|it| engine.get(Family::Rows, it).map(drop));
+            move || _ = keys.iter().try_for_each(|key| engine.get(Family::Rows, key).map(drop));
         self.pool.run_before(load, bytes, submit);
     }
 }
@@ -96,7 +97,8 @@ impl Reader<'_> {
         bytes_max: usize,
         read: impl FnOnce(&Self) -> Result<T, FetchFailure>,
     ) -> Result<Option<T>, FetchFailure> {
-        let (limit, before) = (self.bytes_max.get(), self.bytes.take());
+        let limit = self.bytes_max.get();
+        let before = self.bytes.take();
         let found = self.within(bytes_max.min(limit).saturating_sub(before), read).map(Result::ok);
         self.bytes_max.set(limit);
         self.bytes.set(before + if matches!(found, Ok(Some(_))) { self.bytes.get() } else { 0 });
@@ -112,12 +114,14 @@ impl Reader<'_> {
         key: &RowKey,
         read: impl Fn(ReadSource<'_>) -> Result<T, FetchFailure>,
     ) -> Result<T, FetchFailure> {
-        let (engine, bytes) = (self.replica.engine.as_ref(), self.bytes.get());
-        let tracker = self.replica.write_tracker().map(|it| (it, it.finished()));
+        let engine = self.replica.engine.as_ref();
+        let bytes = self.bytes.get();
+        let tracker = self.replica.write_tracker().map(|tracker| (tracker, tracker.finished()));
         let sequence = engine.sequence();
         let found = read(ReadSource::Latest)?;
         if engine.sequence() == sequence
-            || tracker.is_some_and(|(it, finished)| it.is_key_unwritten(key.as_ref(), finished))
+            || tracker
+                .is_some_and(|(tracker, finished)| tracker.is_key_unwritten(key.as_ref(), finished))
         {
             return Ok(found);
         }
@@ -206,8 +210,9 @@ impl Reader<'_> {
 impl Replica {
     /// Returns a reader that blocks its thread on the disk. Requests of clients use [`Self::read`].
     pub fn reader(&self) -> Reader<'_> {
-        let (has_missed, bytes, bytes_max) =
-            (Cell::new(false), Cell::new(0), Cell::new(usize::MAX));
+        let has_missed = Cell::new(false);
+        let bytes = Cell::new(0);
+        let bytes_max = Cell::new(usize::MAX);
         Reader { replica: self, tier: Tier::Disk, has_missed, bytes_max, bytes }
     }
 
@@ -231,7 +236,8 @@ impl Replica {
             return found;
         }
         self.counters.pooled_reads.increment();
-        let (pool, replica) = (self.disk_pool.as_ref().ok_or(FetchFailure)?, Arc::clone(self));
+        let pool = self.disk_pool.as_ref().ok_or(FetchFailure)?;
+        let replica = Arc::clone(self);
         Box::pin(pool.run(move || read(&replica.reader()))).await.ok_or(FetchFailure)?
     }
 
@@ -244,7 +250,8 @@ impl Replica {
     /// prefetch gives up too early for many rows, and the commit loop would then read them.
     pub async fn prefetch_bulk(&self, list: Bytes) {
         let Some(pool) = self.pool_if_slow() else { return };
-        let (_permit, engine) = (pool.bulk.acquire().await, Arc::clone(&self.engine));
+        let _permit = pool.bulk.acquire().await;
+        let engine = Arc::clone(&self.engine);
         let load = move || {
             let rows = RowList::entries(&list).map_while(|row| row);
             let mut read = rows.filter(|(_, row)| matches!(kind_of(row), Some(Kind::Siblings)));

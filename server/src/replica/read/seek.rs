@@ -138,12 +138,12 @@ impl<'a> PageRequest<'a> {
     fn new(range: &'a KeyRange, order: Order, rows_max: u32, bytes_max: usize) -> Option<Self> {
         let partition = RowKey::read(range.start().clone()).ok().map(|key| key.partition());
         let first_partition = match order {
-            Order::Forward => partition.filter(|it| it.as_bytes() < range.start()),
-            Order::Reverse => {
-                Some(partition.filter(|it| range.within(&it.range_with_static()) == *range)?)
-            }
+            Order::Forward => partition.filter(|prefix| prefix.as_bytes() < range.start()),
+            Order::Reverse => Some(
+                partition.filter(|prefix| range.within(&prefix.range_with_static()) == *range)?,
+            ),
         };
-        let first_partition = first_partition.map(|it| it.as_bytes().clone());
+        let first_partition = first_partition.map(|prefix| prefix.as_bytes().clone());
         Some(Self {
             range,
             order,
@@ -186,11 +186,13 @@ impl<'a> PageRequest<'a> {
         tier: Tier,
     ) -> Result<Option<ReadPoint>, EngineError> {
         let is_indexed =
-            |prefix: &Bytes| replica.range_index().is_some_and(|it| it.contains(prefix));
-        let Some(prefix) = self.first_partition.as_ref().filter(|it| !is_indexed(it)) else {
+            |prefix: &Bytes| replica.range_index().is_some_and(|index| index.contains(prefix));
+        let Some(prefix) = self.first_partition.as_ref().filter(|prefix| !is_indexed(prefix))
+        else {
             return Ok(None);
         };
-        let Some(point) = replica.write_tracker().and_then(|it| it.point(self.range)) else {
+        let Some(point) = replica.write_tracker().and_then(|tracker| tracker.point(self.range))
+        else {
             return Ok(None);
         };
         Ok(replica.engine.get_in(tier, Family::Rows, prefix)?.is_none().then_some(point))
@@ -210,7 +212,8 @@ impl<'a> PageScan<'a> {
     /// Scans until the page is complete or a partition should be indexed. The flag says that the
     /// first partition is known to have no range tombstones.
     fn run(&mut self, has_no_tombstones: bool) -> Result<Step, SeekError> {
-        let (order, snapshot) = (self.request.order, self.snapshot);
+        let order = self.request.order;
+        let snapshot = self.snapshot;
         let mut rest = self.request.range.clone();
         let mut step =
             if has_no_tombstones { Step::Continue } else { self.enter_first_partition()? };
@@ -241,7 +244,8 @@ impl<'a> PageScan<'a> {
 
     /// Visits the stored values of a range. Returns [`Step::Continue`] at its end.
     fn scan(&mut self, range: &KeyRange) -> Result<Step, SeekError> {
-        let (mut step, snapshot) = (Ok(Step::Continue), self.snapshot);
+        let mut step = Ok(Step::Continue);
+        let snapshot = self.snapshot;
         snapshot.rows.scan(range, self.request.order, &mut |key, value| {
             step = self.visit(key, value);
             match step {
@@ -261,7 +265,10 @@ impl<'a> PageScan<'a> {
         if self.partition.as_ref().is_some_and(|partition| !partition.contains(key)) {
             self.leave(self.request.range);
         }
-        let covering = self.partition.as_mut().and_then(|it| Some((it.deletion_of(key)?, it)));
+        let covering = self
+            .partition
+            .as_mut()
+            .and_then(|partition| Some((partition.deletion_of(key)?, partition)));
         let Some((deletion, partition)) = covering else {
             RowCopy::verify(Conflict::Lww, value)?;
             return Ok(self.push(key, value));

@@ -29,7 +29,8 @@ impl Reader<'_> {
         }
         let snapshot = self.replica.engine.snapshot(self.tier);
         let snapshot = snapshot.map_err(|error| self.failed(&[], &error))?;
-        let (mut scan, mut head) = (Scan::new(conflict, rows_max, self.page_bytes_max()), None);
+        let mut scan = Scan::new(conflict, rows_max, self.page_bytes_max());
+        let mut head = None;
         for range in ranges {
             if conflict == Conflict::Lww {
                 self.add_tombstones(snapshot.as_ref(), range, &mut head, &mut scan)?;

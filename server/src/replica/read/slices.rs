@@ -42,7 +42,8 @@ impl Reader<'_> {
             return self.count_total(page.rows().len()).map(|()| page);
         }
         self.at_one_instant(&first, |source| {
-            let (mut page, mut rows_max) = (PageBuilder::default(), rows_max.max(1));
+            let mut page = PageBuilder::default();
+            let mut rows_max = rows_max.max(1);
             if first.is_static() {
                 self.add_row(source, conflict, &first, &mut page)?;
             }
@@ -95,11 +96,11 @@ impl Reader<'_> {
         }
         let slice = match source {
             ReadSource::Latest => self.page(query)?,
-            ReadSource::Snapshot(it) if omits_shadowed => {
-                Arc::new(self.seek_snapshot(it, range, order, rows_max)?)
+            ReadSource::Snapshot(snapshot) if omits_shadowed => {
+                Arc::new(self.seek_snapshot(snapshot, range, order, rows_max)?)
             }
-            ReadSource::Snapshot(it) => {
-                Arc::new(self.scan_snapshot(it, conflict, range, order, rows_max)?)
+            ReadSource::Snapshot(snapshot) => {
+                Arc::new(self.scan_snapshot(snapshot, conflict, range, order, rows_max)?)
             }
         };
         slice.heads().iter().for_each(|(prefix, ranges)| page.push_ranges(prefix, ranges.clone()));
@@ -118,7 +119,8 @@ impl Reader<'_> {
     ) -> Result<(), FetchFailure> {
         let (mut row, deletion) = self.row_and_deletion(source, conflict, key)?;
         if let Some(deletion) = deletion {
-            let (keys, mut ranges) = (KeyRange::single(key.clustering()), Ranges::default());
+            let keys = KeyRange::single(key.clustering());
+            let mut ranges = Ranges::default();
             ranges.cover(keys.start().clone(), keys.end().cloned(), deletion);
             page.push_ranges(key.partition().as_bytes(), ranges);
             row = row.map(|row| self.with_deletion(key, Some(&row), deletion)).transpose()?;

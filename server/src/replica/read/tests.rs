@@ -99,7 +99,8 @@ impl Partition<'_> {
 
     /// Returns a row that replaces all older ones. Some are too large for the row cache.
     fn row(&self, timestamp: i64) -> Row {
-        let (stamp, mut row) = (WriteStamp { timestamp, operation: 0 }, Row::default());
+        let stamp = WriteStamp { timestamp, operation: 0 };
+        let mut row = Row::default();
         row.delete(timestamp - 1);
         row.mark(stamp, Expiry::Never);
         let element = vec![0, 0, 0, is_match(timestamp).into()];
@@ -131,8 +132,9 @@ impl Partition<'_> {
 
     /// Merges a change in one commit. With a `file` range, it empties that and ingests the change.
     fn merge(&self, change: &Model, file: Option<KeyRange>) {
-        let head = Some(&change.tombstones).filter(|it| !it.is_empty());
-        let head = head.map(|it| (self.prefix.as_bytes().clone(), it.encode().into()));
+        let head = Some(&change.tombstones).filter(|tombstones| !tombstones.is_empty());
+        let head =
+            head.map(|tombstones| (self.prefix.as_bytes().clone(), tombstones.encode().into()));
         let rows = change
             .rows
             .iter()
@@ -186,7 +188,7 @@ impl Partition<'_> {
             0 => self.read_page(STATIC..REGULAR.end, order, rows_max, random.below(2) == 0),
             1 => self.read_page(1..3, order, rows_max, random.below(2) == 0),
             2 => {
-                let ranges = parts.each_ref().map(|it| self.range(it));
+                let ranges = parts.each_ref().map(|part| self.range(part));
                 let read = || reader.select(Lww, &ranges, rows_max).unwrap().into();
                 self.check_page("selection", &parts, Order::Forward, read);
             }
@@ -194,7 +196,7 @@ impl Partition<'_> {
                 if order == Order::Reverse {
                     parts[1..].reverse();
                 }
-                let ranges = parts.each_ref().map(|it| self.range(it));
+                let ranges = parts.each_ref().map(|part| self.range(part));
                 let read = || reader.slices(Lww, &ranges, order, rows_max).unwrap();
                 self.check_page("slices", &parts, order, read);
             }
@@ -212,8 +214,8 @@ impl Partition<'_> {
     }
 
     fn expected(&self, model: &Model, number: u8) -> RowCopy {
-        let mut row = model.rows.get(&number).map(|it| self.row(*it)).unwrap_or_default();
-        model.deletion(number).inspect(|it| row.delete(*it));
+        let mut row = model.rows.get(&number).map(|cell| self.row(*cell)).unwrap_or_default();
+        model.deletion(number).inspect(|deletion| row.delete(*deletion));
         RowCopy::Cells(row)
     }
 
@@ -243,7 +245,7 @@ impl Partition<'_> {
         };
         let read = || block_on(self.replica.indexes().search(search)).unwrap().unwrap().keys;
         self.check("search", read, |model, _| {
-            let matches = model.live(rows.clone()).into_iter().filter(|(_, it)| is_match(*it));
+            let matches = model.live(rows.clone()).into_iter().filter(|(_, cell)| is_match(*cell));
             matches.map(|(row, _)| self.key(row).into()).collect()
         });
     }
@@ -257,12 +259,13 @@ impl Partition<'_> {
         read: impl FnOnce() -> Arc<EncodedPage>,
     ) {
         let read = || {
-            let (page, mut found) = (read().decode(Lww).unwrap(), Model::default());
+            let page = read().decode(Lww).unwrap();
+            let mut found = Model::default();
             page.heads.iter().for_each(|(_, ranges)| found.tombstones.merge(ranges));
             for (key, row) in &page.rows {
-                found
-                    .rows
-                    .extend(row.as_cells().unwrap().marked().map(|it| (Self::number(key), it.0)));
+                found.rows.extend(
+                    row.as_cells().unwrap().marked().map(|marked| (Self::number(key), marked.0)),
+                );
             }
             let mut rows = page.rows.iter().map(|(key, _)| Self::number(key));
             (found.live(rows.clone()), rows.next_back().filter(|_| page.has_more))
@@ -290,7 +293,7 @@ impl Partition<'_> {
         let found = read();
         let models = self.history.lock()[first..].to_vec();
         let allowed = || models.iter().map(|model| expect(model, &found));
-        let Some(later) = allowed().position(|it| it == found) else {
+        let Some(later) = allowed().position(|expected| expected == found) else {
             panic!(
                 "{kind} after commit {first}: {found:?} is not in {:?}",
                 allowed().collect::<Vec<_>>()
@@ -306,7 +309,8 @@ fn is_match(timestamp: i64) -> bool {
 }
 
 fn run(seed: u64, cache_bytes: usize) {
-    let (home, random) = (tempfile::tempdir().unwrap(), Random::seeded(seed));
+    let home = tempfile::tempdir().unwrap();
+    let random = Random::seeded(seed);
     let options =
         RocksOptions { cache_bytes: 256 << 10, log_bytes_max: 64 << 10, ..RocksOptions::default() };
     let mut opened = crate::store::open(home.path(), &options, &mut || 7).unwrap();
@@ -325,7 +329,8 @@ fn run(seed: u64, cache_bytes: usize) {
         history: Mutex::new(vec![Arc::default()]),
         visible: AtomicUsize::new(0),
     });
-    let (partitions, is_over) = (&partitions, &AtomicBool::new(false));
+    let partitions = &partitions;
+    let is_over = &AtomicBool::new(false);
     thread::scope(|scope| {
         for _ in 0..READERS {
             let random = Random::seeded(random.next_u64());

@@ -44,7 +44,8 @@ impl Replica {
     /// # Errors
     /// The disk cannot be read.
     pub async fn count_rows(&self, span: Span) -> Result<Option<u64>, EngineError> {
-        let (mut rest, mut count) = (Some(span), 0);
+        let mut rest = Some(span);
+        let mut count = 0;
         while let Some(span) = rest {
             let piece = self.read_piece(&span, self.piece_size())?;
             if piece.has_unreadable {
@@ -110,7 +111,9 @@ impl Replica {
         range: &KeyRange,
         owners: &[HostId],
     ) -> Result<(UnownedRows, Option<KeyRange>), EngineError> {
-        let (mut rows, mut bytes, mut rest) = (UnownedRows::new(), 0, Some(range.clone()));
+        let mut rows = UnownedRows::new();
+        let mut bytes = 0;
+        let mut rest = Some(range.clone());
         while let Some(range) =
             rest.take_if(|_| rows.len() < TOGETHER_MAX && bytes < TOGETHER_BYTES_MAX)
         {

@@ -56,7 +56,7 @@ impl RecentPurges {
         self.generations
             .lock()
             .iter()
-            .filter_map(|it| it.rows.get(key))
+            .filter_map(|generation| generation.rows.get(key))
             .flatten()
             .cloned()
             .collect()

@@ -85,7 +85,8 @@ impl Garbage {
 
     fn add_between(&self, keys: [&[u8]; 2], bytes: usize, deleted_keys: u64) {
         // A key may be a slice of a large message, which the region must not keep alive.
-        let ([first, last], bytes) = (keys.map(Bytes::copy_from_slice), bytes as u64);
+        let [first, last] = keys.map(Bytes::copy_from_slice);
+        let bytes = bytes as u64;
         self.put_back(GarbageRegion {
             first,
             last,
@@ -107,7 +108,8 @@ impl Garbage {
 
     /// Records that a range has lost most of its keys, so that it is compacted in any case.
     pub fn add_emptied(&self, family: Family, range: KeyRange) {
-        let (mut emptied, new) = (self.emptied.lock(), (family, range));
+        let mut emptied = self.emptied.lock();
+        let new = (family, range);
         if emptied.len() < REGIONS_MAX && !emptied.contains(&new) {
             emptied.push(new);
         }

@@ -112,7 +112,9 @@ impl Replica {
     /// # Errors
     /// The store failed. Some stretches may have been deleted anyway.
     pub async fn purge_stretches(&self, stretches: Vec<Stretch>) -> Result<(), CommitError> {
-        let cost = |it: &Stretch| it.bytes.max(it.rows * STRETCH_BYTES_MAX / STRETCH_ROWS_MAX);
+        let cost = |stretch: &Stretch| {
+            stretch.bytes.max(stretch.rows * STRETCH_BYTES_MAX / STRETCH_ROWS_MAX)
+        };
         let commits = chunked(stretches, (PIECE, STRETCH_BYTES_MAX), cost);
         for (number, stretches) in commits.into_iter().enumerate() {
             if number > 0 {
@@ -155,7 +157,8 @@ impl Replica {
     /// # Errors
     /// The disk cannot be read.
     pub fn covered_rows(&self, spans: &[(Span, i64)]) -> Result<Option<CoveredRows>, EngineError> {
-        let (mut found, mut left) = (CoveredRows::default(), Some(self.piece_size()));
+        let mut found = CoveredRows::default();
+        let mut left = Some(self.piece_size());
         for (span, deletion) in spans {
             let Some(size) = left else {
                 found.rest = Some(span.start.clone());

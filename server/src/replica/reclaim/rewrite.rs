@@ -114,11 +114,13 @@ impl Replica {
             let mut prepared: Vec<_> = piece.iter().map(|_| None).collect();
             let prepare = |index: usize, value: &Bytes| {
                 let (key, argument) = &piece[index];
-                prepared[index] = rule(key, value, argument).map(|it| (it, value.len()));
+                prepared[index] =
+                    rule(key, value, argument).map(|rewritten| (rewritten, value.len()));
             };
             // After an error the commit loop fails in the same way, and reports it.
             _ = self.visit_rows(piece, prepare).await;
-            let (rows, counters) = (piece.to_vec(), Arc::clone(&self.counters));
+            let rows = piece.to_vec();
+            let counters = Arc::clone(&self.counters);
             let rewrite = Rewrite { rows, prepared, finished, rule, counters };
             for row in self.commits.commit(rewrite).await? {
                 self.garbage.add(&row.key, row.freed_bytes, row.is_deleted);

@@ -96,7 +96,8 @@ impl Findings {
     /// The number of tombstones that need the other replicas.
     pub fn tombstones(&self) -> usize {
         let parts = self.new_parts.len() + self.ripe_parts.len();
-        let rows: usize = self.new.iter().chain(&self.ripe).map(|it| it.rows().len()).sum();
+        let rows: usize =
+            self.new.iter().chain(&self.ripe).map(|stretch| stretch.rows().len()).sum();
         rows + parts + self.covered.len()
     }
 }
@@ -161,7 +162,9 @@ impl Survey {
         found: &mut Findings,
     ) -> bool {
         let Some(known) = PurgeConfirmation::decode(key, note) else { return false };
-        if known.rows() == 1 && !value.is_some_and(|it| known.contains(Digest::of_row(key, it))) {
+        if known.rows() == 1
+            && !value.is_some_and(|value| known.contains(Digest::of_row(key, value)))
+        {
             return false;
         }
         let is_ripe = known.is_ripe(self.now, self.age);
@@ -230,7 +233,10 @@ impl Survey {
         if note.is_some() && known.is_none() {
             found.stale.push(key.clone());
         }
-        if known.as_ref().is_some_and(|it| it.is_ripe(self.now, self.age) && it.cells != value) {
+        if known
+            .as_ref()
+            .is_some_and(|known| known.is_ripe(self.now, self.age) && known.cells != value)
+        {
             // The newer range tombstones are confirmed next.
             self.forecast.add(Garbage::OF_RANGES, weight_of(value.len()));
         }
@@ -270,7 +276,8 @@ impl Survey {
         if matches!(self.entered, Some((_, false))) {
             return;
         }
-        let (digest, bytes) = (Digest::of_row(key, value), key.len() + value.len());
+        let digest = Digest::of_row(key, value);
+        let bytes = key.len() + value.len();
         let (list, stretches) = match &self.entered {
             // The age may have grown since the piece in which the span began.
             Some((known, _)) if known.is_ripe(self.now, self.age) && known.contains(digest) => {
@@ -320,8 +327,10 @@ impl Replica {
         if survey.notes_end <= span.start {
             self.read_notes(span, survey)?;
         }
-        let (mut start, mut size) = (span.start.clone(), self.piece_size());
-        let (mut found, seek_rows) = (Findings::default(), self.long_stretch_rows());
+        let mut start = span.start.clone();
+        let mut size = self.piece_size();
+        let mut found = Findings::default();
+        let seek_rows = self.long_stretch_rows();
         let mut piece = loop {
             let skipped = survey.next_skipped(seek_rows);
             let gap = start..skipped.as_ref().map_or(&survey.notes_end, |(key, _)| key).clone();
@@ -347,7 +356,8 @@ impl Replica {
 
     /// Reads the first confirmations in `span`.
     fn read_notes(&self, span: &Span, survey: &mut Survey) -> Result<(), EngineError> {
-        let (size, mut bytes) = (self.piece_size(), 0);
+        let size = self.piece_size();
+        let mut bytes = 0;
         let range = KeyRange::between(span.start.clone(), span.end.clone());
         survey.notes_end = span.end.clone();
         self.engine.scan_once(Family::Derived, &range, Order::Forward, &mut |key, note| {

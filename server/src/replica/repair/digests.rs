@@ -285,11 +285,13 @@ impl Digests {
 
     /// Reads a bucket. `cost` is the work since the last yield, in rows.
     async fn scan(&self, range: KeyRange, cost: &mut usize) -> Result<Leaf, EngineError> {
-        let (mut digest, mut unreadable) = (BucketDigest::default(), 0);
+        let mut digest = BucketDigest::default();
+        let mut unreadable = 0;
         let mut rest = Some(range);
         *cost += BUCKET_COST;
         while let Some(range) = rest {
-            let (mut last, mut seen) = (None, 0);
+            let mut last = None;
+            let mut seen = 0;
             self.engine.scan_once(Family::Rows, &range, Order::Forward, &mut |key, value| {
                 if is_sound(value) {
                     digest.push(Digest::of_row(key, value));
@@ -329,7 +331,8 @@ impl Digests {
         partition: u16,
         tokens: &RangeInclusive<Token>,
     ) -> Option<Digest> {
-        let (now, mark) = (self.clock.now(), self.marks.total(table_epoch, tokens));
+        let now = self.clock.now();
+        let mark = self.marks.total(table_epoch, tokens);
         let held = self.known.lock();
         let known = held.get(&(table_epoch, partition))?;
         let is_same = known.len == slices_of(tokens).len();

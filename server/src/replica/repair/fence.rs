@@ -42,7 +42,8 @@ impl Fence {
     /// The disk cannot be read. A damaged record is not an error, and leaves the fence up.
     pub fn load(engine: &dyn Engine, commits: CommitHandle) -> Result<Self, EngineError> {
         let exchanged = recovered_store(engine)?.map(Arc::new);
-        let (exchanged, has_asked) = (ArcSwapOption::new(exchanged), AtomicBool::new(false));
+        let exchanged = ArcSwapOption::new(exchanged);
+        let has_asked = AtomicBool::new(false);
         Ok(Self { commits, exchanged, has_asked, awaited: ArcSwap::default() })
     }
 

@@ -88,7 +88,10 @@ impl Mutation for DeleteDelivered {
     type Answer = Result<usize, FetchFailure>;
 
     fn size(&self) -> usize {
-        self.delivered.iter().map(|it| it.hint.len() + it.hint_value.len()).sum()
+        self.delivered
+            .iter()
+            .map(|delivered| delivered.hint.len() + delivered.hint_value.len())
+            .sum()
     }
 
     fn may_use_reserve(&self) -> bool {
@@ -176,7 +179,8 @@ impl Replica {
     /// # Errors
     /// The store failed, or a row cannot be read. Some hints may have been deleted anyway.
     pub async fn forget(&self, delivered: Vec<DeliveredHint>) -> Result<usize, CommitError> {
-        let (counters, faults) = (Arc::clone(&self.counters), self.faults);
+        let counters = Arc::clone(&self.counters);
+        let faults = self.faults;
         let forget = DeleteDelivered { delivered, counters, faults };
         Ok(self.commits.commit(forget).await?.unwrap_or(0))
     }
@@ -234,7 +238,8 @@ mod tests {
     }
 
     fn forget(committer: &mut Committer, delivered: DeliveredHint) -> usize {
-        let (counters, faults) = (Arc::default(), Faults::NONE);
+        let counters = Arc::default();
+        let faults = Faults::NONE;
         let forget = DeleteDelivered { delivered: vec![delivered], counters, faults };
         committer.run(forget).unwrap().unwrap()
     }

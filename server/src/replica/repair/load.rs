@@ -55,7 +55,7 @@ impl Replica {
     /// Tries to add the rows as a file. Returns whether that has succeeded.
     async fn ingest(&self, span: &Span, pages: &[Bytes]) -> Result<bool, WriteFailure> {
         let is_large = pages.iter().map(Bytes::len).sum::<usize>() >= FILE_BYTES_MIN;
-        let is_indexed = |it| self.commits.indexes().has_table(it);
+        let is_indexed = |table| self.commits.indexes().has_table(table);
         if !(is_large || self.piece_rows.is_some())
             || TableEpoch::of_key(&span.start).is_none_or(is_indexed)
             || self.logs_copies_in(span)
@@ -63,7 +63,8 @@ impl Replica {
         {
             return Ok(false);
         }
-        let (engine, pages) = (Arc::clone(&self.engine), pages.to_vec());
+        let engine = Arc::clone(&self.engine);
+        let pages = pages.to_vec();
         let mut skipped = 0;
         plant!(self.faults, IngestShortFile, skipped = 1);
         let prepared = self.run_long(move || prepare(engine.as_ref(), &pages, skipped)).await;
@@ -87,11 +88,15 @@ fn prepare(
     pages: &[Bytes],
     skipped: usize,
 ) -> Option<(IngestRows, Vec<WrittenGarbage>)> {
-    let (mut writers, mut garbage, mut changes) = (BTreeSet::new(), Vec::new(), Changes::default());
-    let (mut first, mut last) = (None, Bytes::new());
+    let mut writers = BTreeSet::new();
+    let mut garbage = Vec::new();
+    let mut changes = Changes::default();
+    let mut first = None;
+    let mut last = Bytes::new();
     for page in pages.iter().filter(|page| !page.is_empty()) {
         let rows = RowList::read(page.clone())?;
-        let (start, end) = (&rows.first()?.0, &rows.last()?.0);
+        let start = &rows.first()?.0;
+        let end = &rows.last()?.0;
         let span = Bytes::copy_from_slice(start)..Bytes::from([end, &[0][..]].concat());
         changes.push_load(span, hash_of(&[], page));
         first.get_or_insert_with(|| start.clone());
@@ -99,7 +104,8 @@ fn prepare(
             if key <= last {
                 return None;
             }
-            let (len, row) = (value.len(), IncomingRow::read(key.clone(), value).ok()?);
+            let len = value.len();
+            let row = IncomingRow::read(key.clone(), value).ok()?;
             garbage.extend(WrittenGarbage::new(&key, len, row.garbage()));
             if let IncomingRow::Siblings { row, .. } = row {
                 writers.extend(row.vector().actors().map(|actor| actor.store));
@@ -109,8 +115,8 @@ fn prepare(
         }
     }
     let first = Bytes::copy_from_slice(&first?);
-    let (table_epoch, tokens) =
-        (TableEpoch::of_key(&first)?, RowKey::token_of(&first)?..=RowKey::token_of(&last)?);
+    let table_epoch = TableEpoch::of_key(&first)?;
+    let tokens = RowKey::token_of(&first)?..=RowKey::token_of(&last)?;
     let range = KeyRange::from(first).through(&last, Order::Forward);
     let rows = pages.iter().flat_map(|page| RowList::entries(page)).flatten().skip(skipped);
     let file =

@@ -101,7 +101,10 @@ impl Piece {
     /// Returns the number of rows before a key.
     pub fn count_before(&self, key: &[u8]) -> usize {
         let is_before = |offset: &usize| {
-            RowList::entries(&self.body[*offset..]).next().flatten().is_some_and(|it| it.0 < key)
+            RowList::entries(&self.body[*offset..])
+                .next()
+                .flatten()
+                .is_some_and(|(entry_key, _)| entry_key < key)
         };
         self.offsets.partition_point(is_before)
     }
@@ -142,8 +145,10 @@ impl Replica {
     /// # Errors
     /// The disk cannot be read.
     pub fn read_piece(&self, span: &Span, size: PieceSize) -> Result<Piece, EngineError> {
-        let (mut list, mut offsets) = (RowList::default(), vec![0]);
-        let (mut unreadable, mut next) = (Vec::new(), None);
+        let mut list = RowList::default();
+        let mut offsets = vec![0];
+        let mut unreadable = Vec::new();
+        let mut next = None;
         let mut visit = |key: &[u8], value: &[u8]| {
             if offsets.len() + unreadable.len() > size.rows || list.len() >= size.bytes {
                 next = Some(Bytes::copy_from_slice(key));
@@ -190,16 +195,17 @@ impl Replica {
         wanted: &[(Bytes, A)],
         mut visit: impl FnMut(usize, &Bytes),
     ) -> Result<(), EngineError> {
-        let (mut done, mut is_dense) = (0, wanted.is_sorted_by(|one, next| one.0 < next.0));
+        let mut done = 0;
+        let mut is_dense = wanted.is_sorted_by(|one, next| one.0 < next.0);
         // A scan is cheaper per row than a lookup. It continues while the wanted rows are dense.
         while is_dense && let rest @ [(first, _), .., (last, _)] = &wanted[done..] {
             let span = first.clone()..[last, &[0][..]].concat().into();
             let rows = PIECE_ROWS.min(rest.len() * SCANNED_DIVISOR);
             let size = PieceSize { rows, bytes: PIECE_BYTES };
             let piece = without_yields(|| self.read_piece(&span, size))?;
-            let inside = &rest[..rest.partition_point(|it| it.0 < piece.span.end)];
+            let inside = &rest[..rest.partition_point(|row| row.0 < piece.span.end)];
             for (key, value) in piece.rows() {
-                if let Ok(index) = inside.binary_search_by(|(it, _)| it.cmp(&key)) {
+                if let Ok(index) = inside.binary_search_by(|(other_key, _)| other_key.cmp(&key)) {
                     visit(done + index, &value);
                 }
             }

@@ -107,7 +107,8 @@ impl<R: ActorRule + Send + 'static> Mutation for RepairRows<R> {
 
     fn run(self, txn: &mut WriteTxn<'_>) -> Self::Answer {
         let Self { apply: Apply { rows, cause, missed, rule, counters } } = self;
-        let (mut merged, mut values) = (Vec::new(), BTreeMap::<Bytes, Bytes>::new());
+        let mut merged = Vec::new();
+        let mut values = BTreeMap::<Bytes, Bytes>::new();
         for incoming in rows {
             let IncomingRow::Cells { key, operand, garbage } = incoming else {
                 merged.push(incoming);
@@ -196,8 +197,8 @@ impl Replica {
         plant!(self.faults, SkipLastPiece, rows.truncate(rows.len() - rows.len() % piece_rows));
         let mut rest = rows.into_iter();
         while rest.len() > 0 {
-            let (rows, counters) =
-                (rest.by_ref().take(piece_rows).collect(), Arc::clone(&self.counters));
+            let rows = rest.by_ref().take(piece_rows).collect();
+            let counters = Arc::clone(&self.counters);
             let cause = self.cause_of_copies();
             let apply = Apply { rows, cause, missed: Missed::new(), rule: SafeRule, counters };
             self.commits.commit(RepairRows { apply }).await??;

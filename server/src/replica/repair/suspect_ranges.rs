@@ -55,13 +55,17 @@ impl Replica {
         now: i64,
         time: i64,
     ) -> Result<(Vec<OldRow>, Option<KeyRange>), EngineError> {
-        let (mut old, mut seen, mut bytes, mut last) = (Vec::new(), 0, 0, None);
+        let mut old = Vec::new();
+        let mut seen = 0;
+        let mut bytes = 0;
+        let mut last = None;
         self.engine().scan(Family::Rows, range, Order::Forward, &mut |key, value| {
             let value = Bytes::copy_from_slice(value);
-            if let Some(written_us) = written_us(&value).filter(|it| *it < time)
+            if let Some(written_us) = written_us(&value).filter(|written_us| *written_us < time)
                 && !is_removed(&value, now)
             {
-                let (key, digest) = (Bytes::copy_from_slice(key), Digest::of_row(key, &value));
+                let key = Bytes::copy_from_slice(key);
+                let digest = Digest::of_row(&key, &value);
                 old.push(OldRow { key, digest, written_us });
             }
             (seen, bytes) = (seen + 1, bytes + key.len() + value.len());

@@ -25,12 +25,16 @@ struct CachedGroup {
 
 impl GroupCache {
     pub(super) fn state(&self, group: GroupId) -> Option<Arc<GroupState>> {
-        self.0.lock().get(&group).map(|it| Arc::clone(&it.state))
+        self.0.lock().get(&group).map(|cached| Arc::clone(&cached.state))
     }
 
     /// Returns the ballot of the established term, unless a higher one was promised.
     pub(super) fn current_term(&self, group: GroupId) -> Option<Ballot> {
-        self.0.lock().get(&group).filter(|it| it.established == it.state.promised())?.established
+        self.0
+            .lock()
+            .get(&group)
+            .filter(|cached| cached.established == cached.state.promised())?
+            .established
     }
 
     /// Notes a state that the pending batch has.
@@ -38,7 +42,7 @@ impl GroupCache {
         self.0
             .lock()
             .entry(group)
-            .and_modify(|it| it.state = Arc::clone(state))
+            .and_modify(|cached| cached.state = Arc::clone(state))
             .or_insert_with(|| CachedGroup { state: Arc::clone(state), established: None });
     }
 

@@ -39,7 +39,8 @@ impl LargeTables {
     /// Whether the next stamp of a table should check its rows.
     pub(super) fn take_check(&self, table: u32) -> bool {
         let left = &self.0[table as usize % SLOTS];
-        left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |it| it.checked_sub(1)).is_ok()
+        left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |count| count.checked_sub(1))
+            .is_ok()
     }
 }
 
@@ -71,5 +72,5 @@ impl Replica {
 
 /// Returns the id of the table of a write's first key.
 pub(super) fn table_of(key: Option<&Bytes>) -> u32 {
-    key.and_then(|key| TableEpoch::of_key(key)).map_or(0, |it| it.table)
+    key.and_then(|key| TableEpoch::of_key(key)).map_or(0, |table_epoch| table_epoch.table)
 }

@@ -111,7 +111,8 @@ impl RangeDeletes {
     /// Returns whether a later range delete of the same client removes all that `write` would add,
     /// and the warnings about that order. Removals and increments are executed anyway.
     pub(super) fn overtake(&self, key: &RowKey, write: &Write) -> (bool, WriteWarnings) {
-        let Some((cells, own)) = write.change.as_cells().and_then(|it| Some((it, it.origin?)))
+        let Some((cells, own)) =
+            write.change.as_cells().and_then(|cells| Some((cells, cells.origin?)))
         else {
             return Default::default();
         };
@@ -134,7 +135,9 @@ impl RangeDeletes {
         *held += bytes;
         while let Some((key, bytes)) = queue.pop_front_if(|_| *held > BYTES_MAX) {
             let removed = ranges.remove(&key);
-            *evicted += u64::from(removed.is_some_and(|it| it.0.is_recent_at(origin.arrived_us)));
+            *evicted += u64::from(
+                removed.is_some_and(|(announced, _)| announced.is_recent_at(origin.arrived_us)),
+            );
             *held -= bytes;
         }
         *count += 1;

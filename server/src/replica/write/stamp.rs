@@ -164,7 +164,7 @@ impl<R: ActorRule + Send + 'static> Mutation for Stamp<R> {
         }
         for (key, operand) in operands {
             let read = IncomingRow::read(key.clone(), operand.clone());
-            txn.note_garbage(&key, operand.len(), read.ok().and_then(|it| it.garbage()));
+            txn.note_garbage(&key, operand.len(), read.ok().and_then(|row| row.garbage()));
             txn.merge(Family::Rows, key.clone(), operand.clone());
             rows.push((key, operand));
         }
@@ -186,7 +186,8 @@ impl<R: ActorRule + Send + 'static> Mutation for Stamp<R> {
 
 /// Returns the keys whose local rows a stamp needs.
 fn keys_to_read(changes: &[ReplicaMutation]) -> impl Iterator<Item = &Bytes> {
-    let versioned = changes.iter().filter(|it| matches!(it, ReplicaMutation::Versioned { .. }));
+    let versioned =
+        changes.iter().filter(|change| matches!(change, ReplicaMutation::Versioned { .. }));
     versioned.map(ReplicaMutation::key)
 }
 
@@ -287,11 +288,12 @@ impl Stamping {
         let BaseRow { stored, mut own_dots, changed, earlier_result } =
             self.take_base(txn, &key, counters)?;
         // Cells that the write cannot affect stay encoded, which keeps wide rows cheap.
-        let (before, skipped) = match stored.as_ref().map(|it| Skipped::for_stamp(it, write)) {
-            Some(Ok((part, skipped))) => (Some(part), skipped),
-            Some(Err(error)) => return Err(counters.damaged(key.as_ref(), &error).into()),
-            None => (None, Skipped::default()),
-        };
+        let (before, skipped) =
+            match stored.as_ref().map(|stored| Skipped::for_stamp(stored, write)) {
+                Some(Ok((part, skipped))) => (Some(part), skipped),
+                Some(Err(error)) => return Err(counters.damaged(key.as_ref(), &error).into()),
+                None => (None, Skipped::default()),
+            };
         let mut stamped = if let Some(receipt) = &receipt
             && receipt.exists(txn, before.as_ref())?
         {

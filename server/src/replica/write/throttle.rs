@@ -80,7 +80,8 @@ impl GarbageThrottle {
             return Some(Duration::ZERO);
         }
         let tables = self.state.lock().tables.clone();
-        let counts = |it: &&RowChange| tables.contains(&it.table.id) && leaves_garbage(&it.change);
+        let counts =
+            |row: &&RowChange| tables.contains(&row.table.id) && leaves_garbage(&row.change);
         self.delay_rows(write.changes.iter().filter(counts).count(), now, wait_max)
     }
 
@@ -100,10 +101,11 @@ impl GarbageThrottle {
 }
 
 fn leaves_garbage(change: &ReplicaMutation) -> bool {
-    let expires = |it: &ColumnChange| matches!(it, ColumnChange::Set { expiry: Expiry::At(_), .. });
+    let expires =
+        |column: &ColumnChange| matches!(column, ColumnChange::Set { expiry: Expiry::At(_), .. });
     match change {
         ReplicaMutation::Cells { key, operand } => {
-            IncomingRow::read(key.clone(), operand.clone()).is_ok_and(|it| it.garbage().is_some())
+            IncomingRow::read(key.clone(), operand.clone()).is_ok_and(|row| row.garbage().is_some())
         }
         ReplicaMutation::Versioned { write, .. } => match &write.change {
             Change::Insert { marker, .. } | Change::Upsert { marker, .. } => {

@@ -17,7 +17,7 @@ async fn with_view() -> Lab {
     table.views.push(MaterializedView {
         id: INDEX,
         name: "by_v".to_owned(),
-        key: table.columns.iter().rev().map(|it| it.id).zip(kinds).collect(),
+        key: table.columns.iter().rev().map(|column| column.id).zip(kinds).collect(),
         selected: None,
         relations: Vec::new(),
         comment: String::new(),
@@ -61,7 +61,7 @@ impl Lab {
         let ranges = vec![TABLE_EPOCH.range()];
         let search = LocalSearch { table_epoch: TABLE_EPOCH, ranges, query, keys_max: 10 };
         let found = self.replica.indexes().search(search).await?.unwrap();
-        let row = |it: &Bytes| entry::view_and_row_key(TABLE_EPOCH, it).unwrap().1;
+        let row = |entry_key: &Bytes| entry::view_and_row_key(TABLE_EPOCH, entry_key).unwrap().1;
         Ok((found.keys.iter().map(row).collect(), found.frontier.is_some()))
     }
 
@@ -80,7 +80,9 @@ async fn ten_rows_of_a_view_take_the_same_reads_in_a_small_and_a_large_partition
         lab.set(0..count, "a").await;
         assert_eq!(lab.entries().len(), count as usize);
         for is_reverse in [false, true] {
-            let row = |it: u32| key(if is_reverse { count - 1 - 4 * it } else { 4 * it });
+            let row = |position: u32| {
+                key(if is_reverse { count - 1 - 4 * position } else { 4 * position })
+            };
             let before = lab.rows_read();
             assert_eq!(
                 lab.first("a", is_reverse).await.unwrap(),
@@ -118,7 +120,8 @@ async fn view_keys_are_not_cut_and_a_value_that_is_too_long_has_none() {
 
 #[tokio::test]
 async fn a_damaged_row_fails_the_searches_of_a_view_until_it_is_readable() {
-    let (mut lab, mut entries) = (with_view().await, Vec::new());
+    let mut lab = with_view().await;
+    let mut entries = Vec::new();
     lab.index().add_entries(&key(0), &Bytes::from_static(b"damage"), &mut entries).unwrap_err();
     let progress = Progress { cursor: None, entries: 1 };
     lab.replica.commits.commit(BuildIndex { index: lab.index(), entries, progress }).await.unwrap();
@@ -131,7 +134,8 @@ async fn a_damaged_row_fails_the_searches_of_a_view_until_it_is_readable() {
 #[tokio::test]
 async fn only_a_range_that_fixes_the_base_partition_key_has_a_base_token() {
     let lab = with_view().await;
-    let (view, row) = (lab.view_key(), RowCopy::Cells(lab.row_with("a")));
+    let view = lab.view_key();
+    let row = RowCopy::Cells(lab.row_with("a"));
     let (key, _) = view.rows(&RowKey::read(key(8)).unwrap(), row, 0).remove(0);
     let token = Token::of_key(&2_i32.to_be_bytes());
     assert_eq!(view.base_token(&KeyRange::prefix(key.clone())), Some(token));

@@ -53,12 +53,14 @@ fn random_query(random: &mut StdRng) -> PageQuery {
         _ => KeyRange::between(first.static_row(), second.row(&[6])),
     };
     let order = if random.random() { Order::Forward } else { Order::Reverse };
-    let (rows_max, omits_shadowed) = (random.random_range(1..5), random.random());
+    let rows_max = random.random_range(1..5);
+    let omits_shadowed = random.random();
     PageQuery { conflict: Conflict::Lww, range, order, rows_max, omits_shadowed }
 }
 
 fn add_random_change(batch: &mut Batch, random: &mut StdRng) {
-    let (of, clustering) = (random_partition(random), random.random_range(0..9));
+    let of = random_partition(random);
+    let clustering = random.random_range(0..9);
     let key = if clustering == 8 { of.static_row() } else { of.row(&[clustering]) };
     let timestamp = random.random_range(0..50);
     let row = cell_row(random.random_range(0..3), timestamp, "v");
@@ -76,7 +78,8 @@ fn add_random_change(batch: &mut Batch, random: &mut StdRng) {
 
 #[test]
 fn a_page_equals_the_stored_rows_after_any_writes_and_deletions() {
-    let (replica, mut random) = (replica(), StdRng::seed_from_u64(1));
+    let replica = replica();
+    let mut random = StdRng::seed_from_u64(1);
     for round in 0..500 {
         let queries = [(); 3].map(|()| random_query(&mut random));
         commit(&replica, |batch| batch.remove_range(Family::Rows, TABLE.range()));
@@ -103,7 +106,9 @@ fn a_page_equals_the_stored_rows_after_any_writes_and_deletions() {
 fn a_page_is_updated_only_while_it_is_read() {
     // Appended rows change only the page of the newest rows.
     for (order, cost) in [(Order::Reverse, UPDATE_COST), (Order::Forward, 1)] {
-        let (replica, query, mut rows) = (replica(), query(0, order, 1), 0..);
+        let replica = replica();
+        let query = query(0, order, 1);
+        let mut rows = 0..;
         let mut is_hit_after = |writes: u8| {
             rows.by_ref().take(writes.into()).for_each(|row| insert(&replica, 0, row, 1));
             let before = hits(&replica);
@@ -127,7 +132,9 @@ fn a_repeated_query_stays_cached_beside_others_of_its_partition() {
 
 #[test]
 fn a_failed_commit_evicts_the_pages_of_its_tokens() {
-    let (replica, query, mut batch) = (replica(), query(0, Order::Forward, 10), Batch::default());
+    let replica = replica();
+    let query = query(0, Order::Forward, 10);
+    let mut batch = Batch::default();
     replica.reader().page(&query).unwrap();
     batch.put(Family::Rows, partition(0).row(b"c"), Row::default().encode());
     replica.write_tracker().unwrap().commit(&batch, || Err::<(), _>(())).unwrap_err();
@@ -136,7 +143,8 @@ fn a_failed_commit_evicts_the_pages_of_its_tokens() {
 
 #[test]
 fn a_page_never_lacks_a_row_that_the_engine_has_shown() {
-    let (replica, is_done) = (replica(), AtomicBool::new(false));
+    let replica = replica();
+    let is_done = AtomicBool::new(false);
     let query = query(0, Order::Reverse, 1);
     std::thread::scope(|scope| {
         scope.spawn(|| {
@@ -144,7 +152,7 @@ fn a_page_never_lacks_a_row_that_the_engine_has_shown() {
             is_done.store(true, Ordering::Relaxed);
         });
         let newest =
-            |page: &EncodedPage| page.decode(Conflict::Lww).unwrap().rows.pop().map(|it| it.0);
+            |page: &EncodedPage| page.decode(Conflict::Lww).unwrap().rows.pop().map(|row| row.0);
         while !is_done.load(Ordering::Relaxed) {
             let shown =
                 newest(&replica.reader().seek_range(&query.range, Order::Reverse, 1).unwrap());

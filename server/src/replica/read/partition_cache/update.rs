@@ -59,9 +59,10 @@ fn merge<'a>(
     page: &EncodedPage,
     changes: impl Iterator<Item = RowChange<'a>>,
 ) -> Option<EncodedPage> {
-    let (mut rows, mut changes) =
-        (RowList::entries(page.rows()).flatten().peekable(), changes.peekable());
-    let (mut merged, mut bytes) = (PageBuilder::default(), 0);
+    let mut rows = RowList::entries(page.rows()).flatten().peekable();
+    let mut changes = changes.peekable();
+    let mut merged = PageBuilder::default();
+    let mut bytes = 0;
     let rows_max = (query.rows_max as usize).max(1);
     let mut push = |merged: &mut PageBuilder, key: &[u8], row: &[u8]| {
         bytes += RowList::entry_len(key, row);

@@ -65,7 +65,8 @@ impl Reader<'_> {
         let prefix = PartitionPrefix::of_key(range.start()).filter(|_| !self.replica.is_fenced());
         let prefix = range.start().slice_ref(prefix.ok_or(FetchFailure)?);
         let rows = range.within(&KeyRange::prefix(prefix.clone())).after(&prefix);
-        self.scan_dead(&prefix, &rows, order, now_us).map_err(|it| self.seek_failed(range, &it))
+        self.scan_dead(&prefix, &rows, order, now_us)
+            .map_err(|error| self.seek_failed(range, &error))
     }
 
     /// Starts again at most once, after it has added the partition to the index.
@@ -76,7 +77,8 @@ impl Reader<'_> {
         order: Order,
         now_us: i64,
     ) -> Result<DeadRun, SeekError> {
-        let (engine, index) = (self.replica.engine.as_ref(), self.replica.range_index());
+        let engine = self.replica.engine.as_ref();
+        let index = self.replica.range_index();
         let mut lacking = index.filter(|index| !index.contains(prefix));
         loop {
             let snapshot = RangeIndex::snapshot(index, engine, self.tier, range)?;
@@ -108,7 +110,8 @@ impl<'a> DeadScan<'a> {
             let stored = snapshot.rows.get(prefix)?.as_ref().map(Ranges::decode).transpose();
             stored.map_err(CopyError::from)?.unwrap_or_default().into()
         };
-        let (prefix_len, total) = (prefix.len(), SpanRows::default());
+        let prefix_len = prefix.len();
+        let total = SpanRows::default();
         Ok(Self { snapshot, view, ranges, prefix_len, order, now_us, budget, total })
     }
 
@@ -116,7 +119,8 @@ impl<'a> DeadScan<'a> {
     fn run(&mut self, mut rest: KeyRange) -> Result<Option<Bytes>, SeekError> {
         let Self { view, order, now_us, .. } = *self;
         let back = if order == Order::Forward { Order::Reverse } else { Order::Forward };
-        while let Some((span, rows)) = view.and_then(|it| it.first_dead_span(&rest, order, now_us))
+        while let Some((span, rows)) =
+            view.and_then(|view| view.first_dead_span(&rest, order, now_us))
         {
             if let Some(next) = self.scan(&past(&rest, &span, back))? {
                 return Ok(Some(next));
@@ -133,7 +137,9 @@ impl<'a> DeadScan<'a> {
             return Ok(None);
         }
         let Self { snapshot, order, .. } = *self;
-        let (mut unrecorded, mut rows, mut end) = (gap.clone(), SpanRows::default(), Ok(None));
+        let mut unrecorded = gap.clone();
+        let mut rows = SpanRows::default();
+        let mut end = Ok(None);
         snapshot.rows.scan(gap, order, &mut |key, value| match self.pass(key, value) {
             Ok(Some(row)) => {
                 if rows.count == DEAD_SPAN_ROWS_MAX {
@@ -160,7 +166,8 @@ impl<'a> DeadScan<'a> {
 
     /// Returns the next row as a span, or `None` if the run ends before it.
     fn pass(&mut self, key: &[u8], value: &[u8]) -> Result<Option<SpanRows>, CopyError> {
-        let (deletion, mut plain) = (self.ranges.at(&key[self.prefix_len..]), PlainRow::default());
+        let deletion = self.ranges.at(&key[self.prefix_len..]);
+        let mut plain = PlainRow::default();
         let expiry = if deletion.is_none() && plain.read_lww(value).is_some() {
             plain.expiry(&[])
         } else {

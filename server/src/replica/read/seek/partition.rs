@@ -39,12 +39,15 @@ enum NextSpan {
 
 impl<'a> PartitionScan<'a> {
     pub(super) fn indexed(view: &'a PartitionRanges<'a>, order: Order) -> Self {
-        let (prefix, ranges, run) = (view.prefix.clone(), view.ranges.clone(), Run::default());
+        let prefix = view.prefix.clone();
+        let ranges = view.ranges.clone();
+        let run = Run::default();
         Self { prefix, ranges, view: Some(view), order, run, next_span: NextSpan::Unknown }
     }
 
     pub(super) fn unindexed(prefix: Bytes, ranges: Ranges, order: Order) -> Self {
-        let (ranges, run) = (ranges.into(), Run::default());
+        let ranges = ranges.into();
+        let run = Run::default();
         Self { prefix, ranges, view: None, order, run, next_span: NextSpan::None }
     }
 
@@ -77,7 +80,8 @@ impl<'a> PartitionScan<'a> {
     /// Passes a shadowed row. Returns the recorded span that contains it, which the scan must skip.
     pub(super) fn pass_shadowed(&mut self, key: &[u8]) -> Option<KeyRange> {
         if let Some(span) = self.span_at(key) {
-            let (start, end) = (Some(span.start().clone()), span.end().cloned());
+            let start = Some(span.start().clone());
+            let end = span.end().cloned();
             let (near, far) = if self.is_forward() { (start, end) } else { (end, start) };
             // Runs adjoin the span on both sides, so that one seek passes all three.
             self.record(near);

@@ -107,8 +107,10 @@ fn expected(replica: &Replica, range: &KeyRange, order: Order, rows_max: usize) 
 
 /// Makes one random change to one of three partitions of 400 rows.
 fn change(replica: &Replica, random: &mut StdRng, now: i64) {
-    let (of, first) = (random.random_range(0..3), random.random_range(0..400));
-    let (long, at) = (first / 2..first / 2 + 200, now + random.random_range(-6..3));
+    let of = random.random_range(0..3);
+    let first = random.random_range(0..400);
+    let long = first / 2..first / 2 + 200;
+    let at = now + random.random_range(-6..3);
     let prefix = partition(of).as_bytes().clone();
     let stored = replica.engine().get_stored(Family::Rows, &prefix).unwrap();
     commit(replica, |batch| match random.random_range(0..24) {
@@ -138,10 +140,12 @@ fn change(replica: &Replica, random: &mut StdRng, now: i64) {
 #[test]
 fn pages_and_point_reads_equal_those_of_a_full_scan_whatever_the_index_holds() {
     for (seed, index_bytes) in [(1, 1 << 20), (2, 1 << 20), (3, 40 << 10), (4, 0)] {
-        let (replica, mut random) = (in_memory(index_bytes), StdRng::seed_from_u64(seed));
+        let replica = in_memory(index_bytes);
+        let mut random = StdRng::seed_from_u64(seed);
         for now in 0..400 {
             change(&replica, &mut random, now);
-            let (of, row) = (random.random_range(0..3), random.random_range(0..400));
+            let of = random.random_range(0..3);
+            let row = random.random_range(0..400);
             let (range, order) = match random.random_range(0..5) {
                 0 => (TABLE.range(), Order::Forward),
                 1 => (TABLE.range().after(&key(of, row)), Order::Forward),
@@ -153,7 +157,8 @@ fn pages_and_point_reads_equal_those_of_a_full_scan_whatever_the_index_holds() {
             assert_eq!(page, expected(&replica, &range, order, rows_max as usize), "{seed} {now}");
 
             let head = replica.engine().get_stored(Family::Rows, partition(of).as_bytes()).unwrap();
-            let deletion = head.and_then(|it| Ranges::decode(&it).unwrap().at(&clustering(row)));
+            let deletion =
+                head.and_then(|encoded| Ranges::decode(&encoded).unwrap().at(&clustering(row)));
             let stored = replica.engine().get_stored(Family::Rows, &key(of, row)).unwrap();
             let mut stored = stored.map(|value| Row::decode(&value).unwrap());
             if let Some(at) = deletion {
@@ -203,7 +208,8 @@ fn reading_the_head_of_a_queue_does_not_scan_the_jobs_that_earlier_reads_passed(
 
 #[test]
 fn a_page_ends_with_a_tombstone_after_scanning_too_many_shadowed_rows() {
-    let (replica, scanned) = (in_memory(1 << 20), u32::try_from(SCANNED_MAX).unwrap());
+    let replica = in_memory(1 << 20);
+    let scanned = u32::try_from(SCANNED_MAX).unwrap();
     commit(&replica, |batch| insert(batch, 0, 0..scanned + 10, 1));
     commit(&replica, |batch| delete(batch, 0, 0..scanned + 9, 2));
     let page = seek(&replica, &partition(0).range(), Order::Forward, 9);
@@ -241,10 +247,11 @@ fn reads_of_an_indexed_partition_do_not_read_or_send_its_other_range_tombstones(
 #[test]
 fn reading_and_hashing_a_page_allocates_nothing_per_row() {
     let (replica, _home) = on_disk();
-    commit(&replica, |it| {
-        (0..500).for_each(|row| it.put(Family::Rows, key(0, row), inserted_row(1).encode()));
+    commit(&replica, |txn| {
+        (0..500).for_each(|row| txn.put(Family::Rows, key(0, row), inserted_row(1).encode()));
     });
-    let (reader, range) = (replica.reader(), partition(0).range());
+    let reader = replica.reader();
+    let range = partition(0).range();
     let allocations = allocation_counter::measure(|| {
         let sought = reader.seek_range(&range, Order::Forward, 999).unwrap();
         let scanned = reader.scan_range(Conflict::Lww, &range, Order::Forward, 999).unwrap();

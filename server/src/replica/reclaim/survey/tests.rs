@@ -58,7 +58,8 @@ impl Replica {
     fn found_at(&self, now: i64) -> (Findings, u64) {
         let mut survey =
             Survey { now, expired_us: now, age: AGE, skips_waiting: true, ..Survey::default() };
-        let (mut all, mut rest) = (Findings::default(), Some(span_of(TABLE_EPOCH, &ALL)));
+        let mut all = Findings::default();
+        let mut rest = Some(span_of(TABLE_EPOCH, &ALL));
         while let Some(span) = rest {
             let (piece, found) = self.survey(&span, &mut survey).unwrap();
             all.new.extend(found.new);
@@ -74,7 +75,7 @@ impl Replica {
     /// Stores confirmations at time 0 of all new dead rows, with up to `rows_max` rows in each.
     async fn confirm(&self, rows_max: usize) {
         let new = self.found_at(0).0.new;
-        let stretches = new.iter().flat_map(|it| it.rows().chunks(rows_max));
+        let stretches = new.iter().flat_map(|stretch| stretch.rows().chunks(rows_max));
         let notes = stretches.filter_map(|rows| PurgeConfirmation::encode(rows, 0));
         self.note_confirmed(notes.map(|(key, note)| (key, Some(note))).collect()).await.unwrap();
     }
@@ -82,7 +83,7 @@ impl Replica {
 
 /// The first key and the number of rows of each stretch.
 fn outline(stretches: &[DeadRows]) -> Vec<(Bytes, usize)> {
-    stretches.iter().map(|it| (it.rows()[0].0.clone(), it.rows().len())).collect()
+    stretches.iter().map(|stretch| (stretch.rows()[0].0.clone(), stretch.rows().len())).collect()
 }
 
 #[tokio::test]
@@ -158,7 +159,8 @@ async fn dense_and_sparse_rows_are_held_only_with_their_digests() {
             )
         };
         let wanted: Vec<_> = (0..6_000).step_by(step).map(row).collect();
-        let held = (0..5_000).step_by(step).filter(|it| it % 3 != 0).map(|it| row(it).1);
+        let held =
+            (0..5_000).step_by(step).filter(|number| number % 3 != 0).map(|number| row(number).1);
         assert_eq!(replica.holding_rows(&wanted, 0).await, Ok(held.collect()));
     }
 }
@@ -196,7 +198,8 @@ async fn a_fenced_node_reports_that_it_may_have_hints() {
 
 #[tokio::test]
 async fn a_replica_confirms_a_row_only_once_it_has_expired_by_its_own_clock() {
-    let (replica, mut row) = (replica(), Row::default());
+    let replica = replica();
+    let mut row = Row::default();
     row.mark(WriteStamp { timestamp: 1, operation: 1 }, Expiry::At(100));
     replica.put([(key(b"a"), row.encode().into())]);
     let digest = Digest::of_row(&key(b"a"), &row.encode());

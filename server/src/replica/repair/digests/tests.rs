@@ -29,7 +29,8 @@ fn tokens() -> RangeInclusive<Token> {
 fn rows() -> impl Strategy<Value = BTreeMap<i64, bool>> {
     let buckets: Vec<_> = buckets_of(&tokens()).collect();
     let token = (proptest::sample::select(buckets), -1..=2_i64).prop_map(|(bucket, place)| {
-        let (first, last) = (bucket.start().value(), bucket.end().value());
+        let first = bucket.start().value();
+        let last = bucket.end().value();
         if place < 0 { last } else { first + place }
     });
     btree_map(token, proptest::bool::weighted(0.9), 0..12)
@@ -106,7 +107,8 @@ proptest! {
         let digests = digests_of(&engine, &committer);
         let mut runtime = tokio::runtime::Builder::new_current_thread();
         let runtime = runtime.enable_time().start_paused(true).build().unwrap();
-        let (tokens, mut before) = (tokens(), BTreeMap::new());
+        let tokens = tokens();
+        let mut before = BTreeMap::new();
         for (rows, is_marked) in states {
             let change = Change::between(&before, &rows);
             if is_marked {

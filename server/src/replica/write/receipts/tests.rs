@@ -77,7 +77,8 @@ async fn the_outcome_is_unknown_for_another_store_and_for_a_row_that_is_gone() {
 
 #[tokio::test]
 async fn old_receipts_are_deleted_and_their_keys_never_count_again() {
-    let (replica, count) = (replica(), 10 * i64::try_from(PIECE).unwrap());
+    let replica = replica();
+    let count = 10 * i64::try_from(PIECE).unwrap();
     for chunk in (0..count).collect::<Vec<_>>().chunks(500) {
         join_all(chunk.iter().map(|number| increment(&replica, key(2 * number), 1))).await;
     }
@@ -105,7 +106,8 @@ async fn the_stored_form_is_stable() {
     let start = b"receipt/\x80\0\0\0\0\0\0\x03\0\0\0\0\0\0\0\x09";
     assert_eq!(stored[..], [&start[..], &hash.as_bytes()[..16]].concat());
     let amounts = crc32fast::hash(&[&HITS.to_be_bytes()[..], &1_i128.to_be_bytes()].concat());
-    let (epoch, counter) = (1_u64.to_be_bytes(), 1_u64.to_be_bytes());
+    let epoch = 1_u64.to_be_bytes();
+    let counter = 1_u64.to_be_bytes();
     let earlier = [&[1][..], &amounts.to_be_bytes(), &epoch, &counter].concat();
     let value = [&earlier[..], &replica.writer_id().0.to_be_bytes()].concat();
     let writer = |value: &[u8]| decode(value, StoreId(5)).unwrap().1.actor.store;

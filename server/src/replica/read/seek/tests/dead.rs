@@ -21,13 +21,16 @@ fn run_at(replica: &Replica, order: Order, now: i64) -> (DeadRun, usize) {
 #[test]
 fn a_run_does_not_depend_on_the_index() {
     let replicas = [in_memory(1 << 20), in_memory(0)];
-    let (mut random, mut skipped) = (StdRng::seed_from_u64(1), 0);
+    let mut random = StdRng::seed_from_u64(1);
+    let mut skipped = 0;
     for now in 0..200 {
-        let (row, kind) = (random.random_range(0..3_000), random.random_range(0..16));
+        let row = random.random_range(0..3_000);
+        let kind = random.random_range(0..16);
         let slice =
             [0..900, 2_000..3_100].map(|bounds| key(0, random.random_range(bounds) / 300 * 300));
         let range = KeyRange::between(slice[0].clone(), slice[1].clone());
-        let (order, at) = (ORDERS[row as usize % 2], now - random.random_range(0..3));
+        let order = ORDERS[row as usize % 2];
+        let at = now - random.random_range(0..3);
         let [indexed, scanned] = replicas.each_ref().map(|replica| {
             commit(replica, |batch| match kind {
                 _ if now % 40 == 0 => expire(batch, 0..3_000, now, now),
@@ -65,7 +68,8 @@ fn expired_rows_are_scanned_once_and_later_changes_are_found() {
 
 #[test]
 fn a_request_scans_a_limited_number_of_rows_and_the_next_continues() {
-    let (replica, limit) = (in_memory(1 << 20), u32::try_from(SCANNED_MAX).unwrap());
+    let replica = in_memory(1 << 20);
+    let limit = u32::try_from(SCANNED_MAX).unwrap();
     commit(&replica, |batch| expire(batch, 0..limit + 5, 1, 1));
     assert_eq!(run_at(&replica, Order::Forward, 1).0.next, Some(key(0, limit)));
     let (run, read) = run_at(&replica, Order::Forward, 1);
