@@ -29,7 +29,9 @@ impl StandInNames {
         if ack_count.stand_ins == 0 {
             return Self::default();
         }
-        let names = |it: &StandIn| (snapshot.node_name(it.host), snapshot.node_name(it.absent));
+        let names = |stand_in: &StandIn| {
+            (snapshot.node_name(stand_in.host), snapshot.node_name(stand_in.absent))
+        };
         Self(stand_ins.iter().map(names).collect())
     }
 
@@ -99,7 +101,7 @@ mod tests {
 
     fn ack_count(level: Consistency, answered: &[(u128, bool)]) -> AckCount {
         let strategy = Strategy::Simple { replication_factor: 3 };
-        let tally = Tally::new(level, &strategy, "dc", (1..=5).map(|it| (host(it), "dc")));
+        let tally = Tally::new(level, &strategy, "dc", (1..=5).map(|number| (host(number), "dc")));
         AckCount::of(&tally, answered.iter().map(|(number, stands_in)| (host(*number), *stands_in)))
     }
 
@@ -119,8 +121,10 @@ mod tests {
     #[test]
     fn the_warning_names_a_bounded_number_of_stand_ins() {
         let suffix = |pairs| {
-            StandInNames(('a'..='z').take(pairs).map(|it| (it.into(), "x".into())).collect())
-                .suffix()
+            StandInNames(
+                ('a'..='z').take(pairs).map(|letter| (letter.into(), "x".into())).collect(),
+            )
+            .suffix()
         };
         assert_eq!(suffix(2), ": a stands in for x, b for x");
         assert!(suffix(26).ends_with(", j for x and 16 more"));

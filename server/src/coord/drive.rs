@@ -148,7 +148,8 @@ impl Coordinator {
             && request.is_read()
         {
             let read = encode(&request);
-            let (bytes_max, known) = (limit as u64, Bytes::new());
+            let bytes_max = limit as u64;
+            let known = Bytes::new();
             return (Class::LargeRows, PeerRequest::ReadLarge { bytes_max, known, read });
         }
         let is_large = matches!(
@@ -281,7 +282,8 @@ impl Coordinator {
     ) {
         let member =
             plan.snapshot.member(to).expect("a plan's replicas are members of its snapshot");
-        let (address, epoch) = (member.internode, plan.snapshot.epoch());
+        let address = member.internode;
+        let epoch = plan.snapshot.epoch();
         let (class, request) = self.route(request, &body);
         if self.trace.is_on() {
             let target = Target { address, host: Some(to) };

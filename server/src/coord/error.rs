@@ -150,7 +150,9 @@ impl From<Unavailable> for ReadError {
 impl ReadError {
     /// Returns a timeout with the counts of `tally`.
     pub(super) fn timeout(tally: &Tally) -> Self {
-        let (level, received, required) = (tally.level(), tally.received(), tally.required());
+        let level = tally.level();
+        let received = tally.received();
+        let required = tally.required();
         Self::Timeout { level, received, required }
     }
 
@@ -165,7 +167,9 @@ impl ReadError {
 
     /// Returns the error of a read that got enough responses, but not all versions in the context.
     pub(super) fn behind(tally: &Tally) -> Self {
-        let (level, received, required) = (tally.level(), tally.received(), tally.required());
+        let level = tally.level();
+        let received = tally.received();
+        let required = tally.required();
         Self::Behind { level, received, required }
     }
 }
@@ -174,7 +178,8 @@ impl WriteError {
     /// Returns a timeout with the counts of `tally`. A tally of an outdated replica set can be met,
     /// but a timeout never reports enough acknowledgements.
     pub(super) fn timeout(tally: &Tally) -> Self {
-        let (level, required) = (tally.level(), tally.required());
+        let level = tally.level();
+        let required = tally.required();
         let received = tally.received().min(required.saturating_sub(1));
         Self::Timeout { level, received, required }
     }

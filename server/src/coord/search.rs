@@ -55,15 +55,18 @@ impl SearchOp {
         segments: &[(&Hosts, &Tally)],
         rank: impl FnOnce(Hosts) -> Hosts,
     ) -> (Self, Requests) {
-        let served = by_node(segments.iter().map(|it| it.0.clone()).enumerate());
+        let served = by_node(segments.iter().map(|&(replicas, _)| replicas.clone()).enumerate());
         let ranked = rank(served.keys().copied().collect());
         // Whether each node is spared, and its rank.
         let mut places: BTreeMap<_, _> =
             ranked.iter().enumerate().map(|(place, host)| (*host, (false, place))).collect();
         for (place, host) in ranked.iter().enumerate().rev() {
-            let is_left = |it: HostId| it != *host && places.get(&it).is_some_and(|it| !it.0);
-            let is_spared =
-                served[host].iter().all(|it| segments[*it].1.check_alive(is_left).is_ok());
+            let is_left = |other: HostId| {
+                other != *host && places.get(&other).is_some_and(|(is_spared, _)| !is_spared)
+            };
+            let is_spared = served[host]
+                .iter()
+                .all(|segment| segments[*segment].1.check_alive(is_left).is_ok());
             places.insert(*host, (is_spared, place));
         }
         let begin = |&(replicas, tally): &(&Hosts, &Tally)| {
@@ -156,8 +159,11 @@ impl Selection {
         keys.sort_unstable();
         keys.dedup();
         let has_statics = table.statics().next().is_some();
-        let (mut ranges, mut count, mut bytes) = (Vec::new(), 0, 0);
-        let (mut resume_after, mut last) = (frontier.cloned(), None);
+        let mut ranges = Vec::new();
+        let mut count = 0;
+        let mut bytes = 0;
+        let mut resume_after = frontier.cloned();
+        let mut last = None;
         for key in keys.into_iter().filter_map(|key| RowKey::read(key.clone()).ok()) {
             if count >= keys_max.max(1) || bytes >= CANDIDATE_BYTES_MAX {
                 resume_after.clone_from(&last);

@@ -109,7 +109,8 @@ impl RowState {
 impl WrittenRow {
     /// Returns the result of each change that a replica has stamped.
     fn all_of(stamp: &StampedRows) -> Vec<Self> {
-        let without_row = |it: &Stamped| Self::from(Stamped { row: Siblings::default(), ..*it });
+        let without_row =
+            |stamped: &Stamped| Self::from(Stamped { row: Siblings::default(), ..*stamped });
         let mut written: Vec<_> = stamp.stamped.iter().map(without_row).collect();
         for (at, (_, stored)) in stamp.last_results.iter().zip(&stamp.rows) {
             written[*at].row = RowState::Stored(stored.clone());
@@ -321,7 +322,8 @@ impl WriteOp {
     /// last node's `reason` instead of a timeout.
     pub fn on_refused(&mut self, from: HostId, reason: &WriteError) -> WriteSteps {
         let answer = self.acks.on_failed(from);
-        let answer = answer.map(|it| if self.may_have_applied { it } else { Err(reason.clone()) });
+        let answer =
+            answer.map(|result| if self.may_have_applied { result } else { Err(reason.clone()) });
         self.steps_after(answer)
     }
 

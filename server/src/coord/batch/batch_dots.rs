@@ -138,7 +138,8 @@ impl BatchDots {
     /// worthwhile if only a few actors exist and other batches are using them.
     pub(super) fn may_find_actor(&self, seen: &VersionVector) -> bool {
         let state = self.state.lock();
-        let (mut busy, mut idle) = (0, 0);
+        let mut busy = 0;
+        let mut idle = 0;
         for dot in state.own(seen) {
             match state.last.get(&dot.actor.epoch) {
                 Some(LastDot { is_settled: false, .. }) => busy += 1,
@@ -214,8 +215,12 @@ impl<'a> Reservations<'a> {
 
     /// Records the last dot that the batch has minted in a lane, if any.
     pub(super) fn minted(&self, lane: &Lane<'_>, last: Option<Dot>) {
-        let (mut state, mut held) = (self.dots.state.lock(), self.held.lock());
-        let Some(at) = held.iter().rposition(|it| it.epoch == lane.actor.epoch) else { return };
+        let mut state = self.dots.state.lock();
+        let mut held = self.held.lock();
+        let Some(at) = held.iter().rposition(|held_lane| held_lane.epoch == lane.actor.epoch)
+        else {
+            return;
+        };
         let Some(dot) = last else { return self.dots.undo(&mut state, &held.swap_remove(at)) };
         let counter = dot.counter.get();
         held[at].counter = counter;
@@ -247,7 +252,9 @@ impl<'a> Reservations<'a> {
     }
 
     fn reserve(&self, state: &mut State, actor: Actor) -> Lane<'a> {
-        let (epoch, counter, metadata) = (actor.epoch, RESERVED, state.metadata);
+        let epoch = actor.epoch;
+        let counter = RESERVED;
+        let metadata = state.metadata;
         let before = state.last.insert(epoch, LastDot { counter, is_settled: false });
         self.held.lock().push(Reservation { epoch, before, counter, metadata });
         Lane { dots: self.dots, actor }

@@ -30,7 +30,8 @@ impl<'a> Location<'a> {
 /// Sorts the other nodes by their suitability as log holders. The sort is stable.
 pub(super) fn in_order(me: Location<'_>, others: &[(HostId, Location<'_>)]) -> Vec<HostId> {
     let mut racks = vec![me];
-    let (mut first, mut rest) = (Vec::new(), Vec::new());
+    let mut first = Vec::new();
+    let mut rest = Vec::new();
     for (host, place) in others {
         if place.datacenter == me.datacenter && !racks.contains(place) {
             racks.push(*place);

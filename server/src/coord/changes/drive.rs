@@ -121,7 +121,9 @@ impl ChangeReader<'_> {
         let deadline = self.coordinator.read_deadline();
         let mut allowance =
             self.coordinator.allowance(read.log.table, Reading::Page, deadline).await?;
-        let (members, mut may_grow, mut pause) = (stream.asked.len().max(1), true, PAUSES.0);
+        let members = stream.asked.len().max(1);
+        let mut may_grow = true;
+        let mut pause = PAUSES.0;
         let sizes = &self.history.page_bytes;
         let expected = &sizes[read.log.table.0 as usize % sizes.len()];
         let expected_bytes = PAGES_BYTES_MAX.min(expected.load(Relaxed) * members);
@@ -153,7 +155,8 @@ impl ChangeReader<'_> {
             }
             let is_over = page.is_at_end && !page.is_waiting;
             if !page.events.is_empty() || is_over || self.coordinator.clock.now() >= until {
-                let (events, unread) = (page.events, stream.unread);
+                let events = page.events;
+                let unread = stream.unread;
                 let is_caught_up = is_over && unread.len() < usize::from(log.copies);
                 let is_pending = events.is_empty() && !is_caught_up;
                 return Ok(ChangesPage { events, position, is_pending, unread });
@@ -177,12 +180,17 @@ impl ChangeReader<'_> {
         slow.retain(|_, until| now < *until);
         let is_slow = |host| read.position.is_some() && slow.contains_key(&host);
         let (mut asked, mut unread): (Vec<_>, Vec<_>) =
-            members.partition(|it| is_reachable(it.host) && !is_slow(it.host));
+            members.partition(|member| is_reachable(member.host) && !is_slow(member.host));
         plant!(self.coordinator.faults, AskReplicasOnly, {
-            asked.retain(|it| replicates(snapshot, read, it.host));
-            unread.retain(|it| replicates(snapshot, read, it.host));
+            asked.retain(|member| replicates(snapshot, read, member.host));
+            unread.retain(|member| replicates(snapshot, read, member.host));
         });
-        StreamRead { read, snapshot, asked, unread: unread.iter().map(|it| it.host).collect() }
+        StreamRead {
+            read,
+            snapshot,
+            asked,
+            unread: unread.iter().map(|member| member.host).collect(),
+        }
     }
 
     async fn take_position(
@@ -190,11 +198,13 @@ impl ChangeReader<'_> {
         mut stream: StreamRead<'_>,
         log: &ChangeLog,
     ) -> Result<ChangesPage, ChangesError> {
-        let (snapshot, now_us) = (stream.snapshot, self.now_us());
+        let snapshot = stream.snapshot;
+        let now_us = self.now_us();
         let found = self.ask_logs(&mut stream, None, &PageLimits::default()).await?;
         let StreamRead { asked, unread, .. } = stream;
         let count = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
-        let (members, alive) = (count(asked.len() + unread.len()), count(asked.len()));
+        let members = count(asked.len() + unread.len());
+        let alive = count(asked.len());
         if !log.is_confirmed && !unread.is_empty() {
             let nodes = snapshot.node_names(unread);
             return Err(ChangesError::Unconfirmed { nodes, required: members, alive });
@@ -205,7 +215,8 @@ impl ChangeReader<'_> {
             let nodes = snapshot.node_names(unread);
             return Err(ChangesError::TooFewLogs { nodes, required, alive });
         }
-        let unknown = snapshot.value.logging_members().map(|it| (it.store, Cursor::Since(now_us)));
+        let unknown =
+            snapshot.value.logging_members().map(|member| (member.store, Cursor::Since(now_us)));
         let known = found.pages.iter().map(|(store, page)| (*store, Cursor::after(page.until)));
         let cursors = unknown.chain(known).collect();
         let guessed =
@@ -223,14 +234,15 @@ impl ChangeReader<'_> {
         limits: &PageLimits,
     ) -> Result<Responses, ChangesError> {
         let StreamRead { read, snapshot, .. } = *stream;
-        let cursors = || position.iter().flat_map(|it| &it.cursors);
+        let cursors = || position.iter().flat_map(|position| &position.cursors);
         let exact = cursors().filter(|(_, cursor)| matches!(cursor, Cursor::After { .. }));
-        let passed: BTreeMap<_, _> = exact.map(|(store, it)| (*store, it.number())).collect();
+        let passed: BTreeMap<_, _> =
+            exact.map(|(store, cursor)| (*store, cursor.number())).collect();
         // Replicas log writes in slightly different orders, so a page needs some entries beyond it.
         let entries_max = read.limit + read.limit / 4 + 64;
         let deadline = self.coordinator.clock.now() + self.coordinator.timeouts.read / 3;
         let answers = stream.asked.iter().map(|member| {
-            let mut cursor = position.map(|it| it.cursor(member.store).clone());
+            let mut cursor = position.map(|position| position.cursor(member.store).clone());
             plant!(self.coordinator.faults, OneTimeAsPosition, {
                 cursor = passed.values().max().map(|number| Cursor::after(*number)).or(cursor);
             });
@@ -243,7 +255,7 @@ impl ChangeReader<'_> {
                 entries_max,
                 bytes_max: limits.of(member.host),
                 now_us: self.now_us(),
-                place: position.and_then(|it| it.places.get(&member.store).copied()),
+                place: position.and_then(|position| position.places.get(&member.store).copied()),
             };
             let answer = self.ask_log(snapshot, member, query, deadline);
             answer.inspect(move |answer| {
@@ -252,7 +264,8 @@ impl ChangeReader<'_> {
                 }
             })
         });
-        let (answers, mut found) = (join_all(answers).await, Responses::default());
+        let answers = join_all(answers).await;
+        let mut found = Responses::default();
         for (member, answer) in std::mem::take(&mut stream.asked).into_iter().zip(answers) {
             match answer? {
                 None => stream.unread.push(member.host),
@@ -275,7 +288,10 @@ impl ChangeReader<'_> {
                         .unwrap_or(next_bytes);
                     let wanted = if next_bytes > 0 { mean.saturating_mul(entries_max) } else { 0 };
                     found.wanted_bytes = found.wanted_bytes.max(wanted);
-                    let bytes = page.entries.iter().map(|it| LogQuery::size_of(&it.key, &it.value));
+                    let bytes = page
+                        .entries
+                        .iter()
+                        .map(|entry| LogQuery::size_of(&entry.key, &entry.value));
                     found.largest_bytes = found.largest_bytes.max(bytes.sum());
                     found.pages.push((member.store, page));
                     stream.asked.push(member);
@@ -347,7 +363,8 @@ impl PageLimits {
         let oldest =
             found.blocked.iter().filter(|(.., bytes)| *bytes > usual).take(LARGE_PAGES_MAX);
         let share = PAGES_BYTES_MAX / LARGE_PAGES_MAX;
-        let large: BTreeMap<_, _> = oldest.map(|(_, host, it)| (*host, share.max(*it))).collect();
+        let large: BTreeMap<_, _> =
+            oldest.map(|(_, host, bytes)| (*host, share.max(*bytes))).collect();
         let has_grown = usual > self.usual || !large.is_empty();
         if has_grown {
             *self = Self { usual, large };
@@ -365,16 +382,21 @@ impl StreamRead<'_> {
             return false;
         };
         let replicas = keyspace.placement.replicas(snapshot.ring.partition_of(token));
-        asked.iter().any(|it| replicas.contains(&it.host) && !holders.contains(&it.store))
+        asked
+            .iter()
+            .any(|member| replicas.contains(&member.host) && !holders.contains(&member.store))
     }
 }
 
 /// For a planted bug: whether `host` is a replica of any row that the consumer reads.
 fn replicates(snapshot: &Snapshot, read: &LogRead, host: HostId) -> bool {
-    let (ring, keyspace) = (&snapshot.ring, snapshot.keyspaces.get(&read.table.keyspace));
+    let ring = &snapshot.ring;
+    let keyspace = snapshot.keyspaces.get(&read.table.keyspace);
     let read = ring.partition_of(*read.tokens.start())..=ring.partition_of(*read.tokens.end());
-    let mut partitions = ring.partitions().iter().filter(|it| read.contains(it));
-    keyspace.is_some_and(|entry| partitions.any(|it| entry.placement.replicas(it).contains(&host)))
+    let mut partitions = ring.partitions().iter().filter(|partition| read.contains(partition));
+    keyspace.is_some_and(|entry| {
+        partitions.any(|partition| entry.placement.replicas(partition).contains(&host))
+    })
 }
 
 #[cfg(test)]

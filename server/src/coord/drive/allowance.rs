@@ -115,7 +115,7 @@ impl Coordinator {
     /// together would make them wait for each other.
     pub(in crate::coord) fn for_part(&self) -> RequestCoordinator {
         self.release_share();
-        self.for_request(self.demand.as_ref().and_then(|it| it.client.clone()), 0)
+        self.for_request(self.demand.as_ref().and_then(|demand| demand.client.clone()), 0)
     }
 
     /// Returns a clone whose reads use the connections and threads for large rows, even if they are
@@ -139,7 +139,9 @@ impl Coordinator {
     ) -> Option<Permit> {
         // A write that held memory during this wait would make the next ones fail.
         _ = timeout_at(self.halfway_to(deadline), self.replica.wait_for_flushes()).await;
-        let (memory, until, bytes) = (self.memory(), self.halfway_to(deadline), with_margin(bytes));
+        let memory = self.memory();
+        let until = self.halfway_to(deadline);
+        let bytes = with_margin(bytes);
         let of_share = async { Some(self.take_share(memory.share_of(table), bytes).await) };
         memory.coordinator.reserve(of_share, bytes, until).await
     }
@@ -216,7 +218,8 @@ impl Allowance<'_> {
             // The replica's own limit is lower, so the same request would fail again.
             return Err(ReadError::Overloaded);
         }
-        let (base, mut bytes_max) = (self.base, with_margin(bytes));
+        let base = self.base;
+        let mut bytes_max = with_margin(bytes);
         if matches!(self.reading, Reading::Page) {
             let last = self.last_page().map_or(0, |(_, bytes)| bytes);
             let guess = match self.large {
@@ -253,7 +256,8 @@ impl Allowance<'_> {
     }
 
     async fn reserve(&mut self, bytes_max: usize) -> Result<(), ReadError> {
-        let (base, client) = (self.base, self.client());
+        let base = self.base;
+        let client = self.client();
         let memory = base.memory();
         let of_share = async {
             let share = client.map_or(memory.share_of(self.table), |client| &client.share);

@@ -88,7 +88,9 @@ impl ReplicaClient<'_> {
 
     /// Classifies a lost request or an unexpected reply.
     fn error_of(&self, outcome: Result<PeerReply, CallError>) -> ReplicaError {
-        outcome.map_or(ReplicaError::Failed, |it| ReplicaError::of(&it, self.plan.snapshot.epoch()))
+        outcome.map_or(ReplicaError::Failed, |reply| {
+            ReplicaError::of(&reply, self.plan.snapshot.epoch())
+        })
     }
 
     /// Reads the node's copy of a row. Returns `None` if it has none.
@@ -149,7 +151,7 @@ impl ReplicaClient<'_> {
         };
         let decode = |entry: Option<(&[u8], &[u8])>| {
             let (key, row) = entry?;
-            let at = reads.binary_search_by(|it| it.key.as_bytes()[..].cmp(key)).ok()?;
+            let at = reads.binary_search_by(|read| read.key.as_bytes()[..].cmp(key)).ok()?;
             Some((at, Siblings::decode(&list.slice_ref(row)).ok()?))
         };
         RowList::entries(&list).map(decode).collect::<Option<_>>().ok_or(ReplicaError::Failed)
@@ -223,7 +225,8 @@ impl ReplicaClient<'_> {
         wanted: RangeRequestKind,
         form: PageForm,
     ) -> Result<PageResponse, ReplicaError> {
-        let (conflict, order) = (segment_read.read.table.conflict, segment_read.read.order);
+        let conflict = segment_read.read.table.conflict;
+        let order = segment_read.read.order;
         let snapshot = &self.plan.snapshot;
         let partitions = Span::of(snapshot.ring.partitions(), &segment_read.segment.tokens);
         let plan_epoch = PlanEpoch { snapshot, partitions };
@@ -234,8 +237,8 @@ impl ReplicaClient<'_> {
                 order,
                 segment_read.rows_max,
             );
-            let (selected, pushdown) =
-                (segment_read.selected.clone(), segment_read.pushdown.cloned());
+            let selected = segment_read.selected.clone();
+            let pushdown = segment_read.pushdown.cloned();
             let read = move |reader: &Reader<'_>| {
                 let page = match &selected {
                     Some(ranges) => Arc::new(reader.select(conflict, ranges, query.rows_max)?),
@@ -281,7 +284,9 @@ impl ReplicaClient<'_> {
                 Ok(it) => format!("Read slices of {} partitions here", it.pages.len()),
                 Err(failure) => failure.to_string(),
             });
-            plans.iter().try_for_each(|it| self.coordinator.check_local_epoch(it.plan_epoch()))?;
+            plans
+                .iter()
+                .try_for_each(|plan| self.coordinator.check_local_epoch(plan.plan_epoch()))?;
             return found.map_err(|_| ReplicaError::Failed);
         }
         let (request, body) = query.encode();
@@ -306,7 +311,8 @@ impl ReplicaClient<'_> {
         now_us: i64,
     ) -> Result<DeadRun, ReplicaError> {
         if let Some(replica) = self.here() {
-            let (range, order) = (read.range.clone(), read.order);
+            let range = read.range.clone();
+            let order = read.order;
             let run = replica.read(move |reader| reader.dead_run(&range, order, now_us)).await;
             self.coordinator.check_local_epoch(self.plan.plan_epoch())?;
             return run.map_err(|_| ReplicaError::Failed);
@@ -400,7 +406,7 @@ impl ReplicaClient<'_> {
         let reply = self.ask(PeerRequest::Hint { missed }, Body::from_iter([list.into_body()]));
         tokio::time::timeout_at(self.deadline, reply)
             .await
-            .is_ok_and(|reply| reply.is_ok_and(|it| it.answer == PeerAnswer::Applied))
+            .is_ok_and(|reply| reply.is_ok_and(|reply| reply.answer == PeerAnswer::Applied))
     }
 
     fn repair_request(&self, created_us: i64) -> PeerRequest {

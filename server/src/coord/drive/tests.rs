@@ -226,7 +226,8 @@ impl Restarted {
         let (replica, commit_loop) = replica_of(open_store(&disk, 1), limits);
         let commits = replica.commits().clone();
         let may_commit = Arc::new(Notify::new());
-        let (hanging, commit_ms) = (Arc::clone(&may_commit), Arc::new(AtomicU64::new(0)));
+        let hanging = Arc::clone(&may_commit);
+        let commit_ms = Arc::new(AtomicU64::new(0));
         let pace = Arc::clone(&commit_ms);
         tokio::spawn(async move {
             hanging.notified().await;
@@ -239,7 +240,8 @@ impl Restarted {
         let cluster = cluster_of(me, metadata(&members));
         cluster.set_alive(BTreeSet::from(members.map(|(host, _)| host)));
         let table = |name| Arc::clone(cluster.snapshot().unwrap().table("app", name).unwrap());
-        let (table, cells) = (table("t"), table("cells"));
+        let cells = table("cells");
+        let table = table("t");
         let peers = peers_of(&cluster, StoreId(1), one_at);
         let coordinator = Coordinator::new(coordinator_parts(peers, replica, seed));
         Self { coordinator, commits, peers: [one, other], table, cells, may_commit, commit_ms }

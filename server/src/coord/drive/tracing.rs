@@ -31,7 +31,8 @@ impl Coordinator {
     ) -> impl Future<Output = Result<PeerReply, CallError>> + Send + use<> {
         let bytes: usize = body.iter().map(bytes::Bytes::len).sum();
         self.note(|| format!("{} {} ({bytes} bytes)", asked(&request), to.address));
-        let (trace, asked_us) = (self.trace.clone(), self.trace.elapsed_us());
+        let trace = self.trace.clone();
+        let asked_us = self.trace.elapsed_us();
         let call = self.pool.call_traced((to, class), epoch, request, body, deadline);
         async move {
             let reply = call.await;
@@ -51,7 +52,8 @@ impl Coordinator {
         let others = snapshot.value.peers_of(self.cluster.me());
         let ask = |member: &Member| {
             let target = Target { address: member.internode, host: Some(member.host) };
-            let (request, body) = (PeerRequest::Trace { session: id }, Body::new());
+            let request = PeerRequest::Trace { session: id };
+            let body = Body::new();
             self.pool.call(target, Class::Control, 0, request, body, deadline)
         };
         let asked = others.filter(|member| alive.contains(&member.host)).map(ask);
@@ -64,7 +66,8 @@ impl Coordinator {
     pub(in crate::coord) fn note_plan(&self, keyspace: &str, partition: usize, plan: &ReplicaPlan) {
         self.note(|| {
             let tally = plan.tally();
-            let (level, required) = (tally.level(), tally.required());
+            let level = tally.level();
+            let required = tally.required();
             let replicas = self.names(plan, &plan.targets.replicas);
             let also = |what: &str, hosts: &[HostId]| {
                 let names = self.names(plan, hosts);
@@ -115,7 +118,8 @@ impl Coordinator {
     fn names(&self, plan: &ReplicaPlan, hosts: &[HostId]) -> String {
         let name = |host: &HostId| {
             let member = plan.snapshot.member(*host);
-            let address = member.map_or_else(|| host.to_string(), |it| it.internode.to_string());
+            let address =
+                member.map_or_else(|| host.to_string(), |member| member.internode.to_string());
             if *host == self.cluster.me() { format!("{address} (here)") } else { address }
         };
         hosts.iter().map(name).collect::<Vec<_>>().join(", ")
@@ -126,7 +130,10 @@ impl Coordinator {
 pub(super) fn describe_row(row: &RowCopy) -> String {
     match row {
         RowCopy::Siblings(row) if row.has_cells() => {
-            format!("{} cells", row.versions().iter().filter(|it| !it.is_order_record()).count())
+            format!(
+                "{} cells",
+                row.versions().iter().filter(|version| !version.is_order_record()).count()
+            )
         }
         RowCopy::Siblings(row) => match row.versions().len() {
             1 => "1 version".to_owned(),

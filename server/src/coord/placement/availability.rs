@@ -132,7 +132,7 @@ mod tests {
 
     fn failing(snapshot: &Snapshot, down: &[u8]) -> Vec<(Consistency, Extent)> {
         let hosts = snapshot.value.members.iter().map(|member| member.host);
-        let is_down = |host: &HostId| down.iter().any(|it| member(*it).host == *host);
+        let is_down = |host: &HostId| down.iter().any(|number| member(*number).host == *host);
         let alive = hosts.filter(|host| !is_down(host)).collect();
         let view = ClusterView { snapshot, alive: &alive, me: member(1).host };
         let entry = &snapshot.keyspaces["app"];

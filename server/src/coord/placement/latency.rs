@@ -196,18 +196,19 @@ impl Latencies {
     /// one is slow.
     pub fn rank(&self, hosts: &mut [HostId], now: Instant) -> Hosts {
         let peers = self.peers.load();
-        let speed_of = |host| peers.get(&host).map(|it| it.lock().speed(now)).unwrap_or_default();
+        let speed_of =
+            |host| peers.get(&host).map(|peer| peer.lock().speed(now)).unwrap_or_default();
         let mut speeds: SmallVec<[(HostId, Speed); HOSTS_INLINE]> =
             hosts.iter().map(|host| (*host, speed_of(*host))).collect();
-        let best = speeds.iter().filter_map(|(_, it)| it.typical).min().unwrap_or_default();
-        let fast = speeds.iter().filter(|(_, it)| it.slowness(best).is_zero());
+        let best = speeds.iter().filter_map(|(_, speed)| speed.typical).min().unwrap_or_default();
+        let fast = speeds.iter().filter(|(_, speed)| speed.slowness(best).is_zero());
         let mut fast: Hosts = fast.map(|(host, _)| *host).collect();
         if fast.is_empty() {
             fast.extend_from_slice(hosts);
         }
-        speeds.sort_by_key(|(_, it)| it.slowness(best));
+        speeds.sort_by_key(|(_, speed)| speed.slowness(best));
         // If it were merely ranked among the fast hosts, it would be probed only by chance.
-        if let Some(at) = speeds.iter().position(|(_, it)| it.is_due_for_probe) {
+        if let Some(at) = speeds.iter().position(|(_, speed)| speed.is_due_for_probe) {
             speeds[..=at].rotate_right(1);
         }
         for (place, (host, _)) in hosts.iter_mut().zip(&speeds) {

@@ -178,8 +178,10 @@ impl Coordinator {
         let segments = cut(table_epoch(read), &snapshot.ring, placement, &read.tokens, &read.range);
         let (mut op, mut steps) = ScanOp::begin(segments, read.rows_max);
         let mut until = (self.clock.now() + self.timeouts.read / LATE_DIVISOR).min(deadline);
-        let (mut asked, mut cause) = (FuturesUnordered::new(), ReplicaError::Failed);
-        let (snapshot, mut memory) = (&snapshot, self.memory().requests.empty());
+        let mut asked = FuturesUnordered::new();
+        let mut cause = ReplicaError::Failed;
+        let snapshot = &snapshot;
+        let mut memory = self.memory().requests.empty();
         loop {
             for step in steps {
                 match step {
@@ -261,7 +263,8 @@ impl Coordinator {
             return Err(ReadError::timeout(plan.tally()).into());
         }
         let begun_us = self.clock.wall_us();
-        let (retry, nearest) = (self.retry_of(plan, &read.table), self.nearest(plan));
+        let retry = self.retry_of(plan, &read.table);
+        let nearest = self.nearest(plan);
         let mut wait = ReplicaWait::new(self.speculation(retry, &nearest, Kind::Range, deadline));
         let at_last = wait.speculation.at_last();
         let stand_ins = self.range_stand_ins(plan, &read.table, &segment_read.segment.tokens);
@@ -288,7 +291,8 @@ impl Coordinator {
             _ => None,
         });
         let held: Vec<_> = held.collect::<Result<_, _>>()?;
-        let (counted, required) = (plan.tally().received(), plan.tally().required());
+        let counted = plan.tally().received();
+        let required = plan.tally().required();
         if let Some(silent @ 1..) = (counted as usize).checked_sub(held.len()) {
             let received = required.saturating_sub(u32::try_from(silent).unwrap_or(u32::MAX));
             return Err(ReadError::Timeout { level: read.level, received, required }.into());
@@ -358,7 +362,8 @@ impl Coordinator {
         mut answers: PageResponses,
         held: &[Arc<EncodedPage>],
     ) -> Result<(RangePage, Vec<MissingRows>), ReadError> {
-        let (conflict, order) = (read.table.conflict, read.order);
+        let conflict = read.table.conflict;
+        let order = read.order;
         let abridged = answers.take_abridged();
         let pages = answers.into_pages();
         if abridged.is_some() || (held.is_empty() && pages.len() == 1) {
@@ -395,12 +400,18 @@ impl Coordinator {
             return stand_ins;
         }
         let Some(keyspace) = plan.snapshot.keyspaces.get(&table.keyspace) else { return stand_ins };
-        let (ring, alive) = (&plan.snapshot.goal, self.cluster.alive());
-        let (first, last) = (ring.partition_of(*tokens.start()), ring.partition_of(*tokens.end()));
-        for partition in ring.partitions().iter().filter(|it| (first..=last).contains(it)) {
-            for it in keyspace.placement.stand_ins(ring, partition, |host| alive.contains(&host)) {
-                if !stand_ins.contains(&it.host) {
-                    stand_ins.push(it.host);
+        let ring = &plan.snapshot.goal;
+        let alive = self.cluster.alive();
+        let first = ring.partition_of(*tokens.start());
+        let last = ring.partition_of(*tokens.end());
+        for partition in
+            ring.partitions().iter().filter(|partition| (first..=last).contains(partition))
+        {
+            for stand_in in
+                keyspace.placement.stand_ins(ring, partition, |host| alive.contains(&host))
+            {
+                if !stand_ins.contains(&stand_in.host) {
+                    stand_ins.push(stand_in.host);
                 }
             }
         }

@@ -227,7 +227,8 @@ pub(super) fn missing_heads(
     merged: &BTreeMap<Bytes, Ranges>,
     spanned: &KeyRange,
 ) -> Vec<(Bytes, Bytes)> {
-    let own: BTreeMap<&Bytes, &Ranges> = page.heads.iter().map(|(key, it)| (key, it)).collect();
+    let own: BTreeMap<&Bytes, &Ranges> =
+        page.heads.iter().map(|(key, ranges)| (key, ranges)).collect();
     let missing = |(prefix, ranges): (&Bytes, &Ranges)| {
         let keys = spanned.strip_prefix(prefix);
         let mut missing = ranges.within(keys.start(), keys.end());

@@ -97,13 +97,16 @@ pub fn cut(
     if tokens.is_empty() {
         return Vec::new();
     }
-    let (first, last) = (ring.partition_of(*tokens.start()), ring.partition_of(*tokens.end()));
-    for partition in ring.partitions().iter().filter(|it| (first..=last).contains(it)) {
+    let first = ring.partition_of(*tokens.start());
+    let last = ring.partition_of(*tokens.end());
+    for partition in ring.partitions().iter().filter(|partition| (first..=last).contains(partition))
+    {
         let whole = ring.partitions().tokens_of(partition);
         let start = *whole.start().max(tokens.start());
         let end = *whole.end().min(tokens.end());
         // A moving ring partition has two replica sets. It joins its neighbour only if both match.
-        let mut lists = placement.counted(partition).map(|it| sorted(it.replicas(partition)));
+        let mut lists =
+            placement.counted(partition).map(|counted| sorted(counted.replicas(partition)));
         let hosts = [0, 1].map(|_| lists.next().unwrap_or_default());
         match segments.last_mut() {
             Some((before, joined)) if *before == hosts => *joined = *joined.start()..=end,
@@ -249,7 +252,8 @@ impl ScanOp {
 
     fn answer(&mut self, resume_after: Option<Bytes>) -> ScanSteps {
         self.is_answered = true;
-        let (rows, omitted) = (std::mem::take(&mut self.rows), std::mem::take(&mut self.omitted));
+        let rows = std::mem::take(&mut self.rows);
+        let omitted = std::mem::take(&mut self.omitted);
         smallvec![ScanStep::Answer(Ok(RangePage { rows, resume_after, omitted }))]
     }
 }

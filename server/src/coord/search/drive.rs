@@ -75,8 +75,8 @@ impl Coordinator {
         search: &IndexSearch,
         deadline: Instant,
     ) -> Result<Option<MergedPage>, ReadError> {
-        let (query, keys_max) =
-            (SearchQuery::Terms(search.clone()), read.rows_max.min(ROUND_KEYS_MAX));
+        let query = SearchQuery::Terms(search.clone());
+        let keys_max = read.rows_max.min(ROUND_KEYS_MAX);
         let Some(found) = self.search(read, query, keys_max, deadline).await? else {
             return Ok(None);
         };
@@ -95,7 +95,8 @@ impl Coordinator {
         let slow_at = self.clock.now() + self.timeouts.read / SLOW_DIVISOR;
         let sample = async |search: &'a IndexSearch| {
             let query = Arc::new(SearchQuery::Terms(search.clone()));
-            let (table_epoch, ranges) = (table_epoch(read), vec![read.range.clone()]);
+            let table_epoch = table_epoch(read);
+            let ranges = vec![read.range.clone()];
             let sample = LocalSearch { table_epoch, ranges, query, keys_max: SAMPLE_KEYS };
             // The farther a search gets, the rarer are its matches.
             let rank = |found: Candidates| {
@@ -169,10 +170,12 @@ impl Coordinator {
             return Ok(Some(all));
         }
         let replicas: Vec<_> =
-            placed.segments.iter().map(|(_, it)| (&it.alive, it.tally())).collect();
-        let (mut op, mut requests) = SearchOp::begin(&replicas, |it| self.rank(&snapshot, it, &[]));
+            placed.segments.iter().map(|(_, plan)| (&plan.alive, plan.tally())).collect();
+        let (mut op, mut requests) =
+            SearchOp::begin(&replicas, |hosts| self.rank(&snapshot, hosts, &[]));
         let is_view = matches!(**query, SearchQuery::View(_));
-        let first: Hosts = requests.keys().copied().filter(|it| *it != self.cluster.me()).collect();
+        let first: Hosts =
+            requests.keys().copied().filter(|host| *host != self.cluster.me()).collect();
         let mut retries = placed.segments.iter().map(|(_, plan)| self.retry_of(plan, &read.table));
         let never = retries.find(|retry| *retry == SpeculativeRetry::Never);
         let retry = never.unwrap_or(read.table.speculative_retry);
@@ -183,7 +186,8 @@ impl Coordinator {
             ((host, segments), found)
         };
         let of_replicas = async {
-            let (mut asked, mut results) = (FuturesUnordered::new(), Vec::new());
+            let mut asked = FuturesUnordered::new();
+            let mut results = Vec::new();
             let mut is_building = false;
             while let Some(timeout) = op.unmet() {
                 asked.extend(std::mem::take(&mut requests).into_iter().map(ask));
@@ -335,7 +339,8 @@ impl Coordinator {
     ) -> Result<MergedPage, AttemptError> {
         let snapshot = self.metadata();
         let placement = &keyspace_of(&snapshot, &read.table)?.placement;
-        let (mut reads, mut rest) = (Vec::new(), selection.ranges.as_slice());
+        let mut reads = Vec::new();
+        let mut rest = selection.ranges.as_slice();
         for segment in cut(table_epoch(read), &snapshot.ring, placement, &read.tokens, &read.range)
         {
             let inside = rest.partition_point(|range| segment.range.contains(range.start()));
@@ -363,7 +368,7 @@ impl Coordinator {
         }
         let mut joined = self.joined_pages();
         let small: Vec<_> =
-            reads.iter().map(|it| self.read_segment_once(&snapshot, it, deadline)).collect();
+            reads.iter().map(|read| self.read_segment_once(&snapshot, read, deadline)).collect();
         let mut pages = stream::iter(small).buffered(SEGMENTS_IN_FLIGHT);
         for segment_read in &reads {
             let page = match pages.next().await {
@@ -387,7 +392,8 @@ impl Coordinator {
         selection: &Selection,
         deadline: Instant,
     ) -> Result<Option<MergedPage>, ReadError> {
-        let is_row = |it: &KeyRange| it.is_single_key() && !RowKey::is_of_static_row(it.start());
+        let is_row =
+            |range: &KeyRange| range.is_single_key() && !RowKey::is_of_static_row(range.start());
         if !selection.ranges.iter().all(is_row) {
             return Ok(None);
         }
@@ -395,7 +401,8 @@ impl Coordinator {
             PartitionPrefix::of_key(one.start()) == PartitionPrefix::of_key(next.start())
         });
         let partitions: Vec<Slices> = partitions.map(Slices::from).collect();
-        let (mut joined, mut partitions) = (self.joined_pages(), partitions.as_slice());
+        let mut joined = self.joined_pages();
+        let mut partitions = partitions.as_slice();
         while !partitions.is_empty() {
             let slices = SlicesRead { read, partitions, total_rows_max: u32::MAX, pushdown: None };
             let pages = self.read_slices(&slices, deadline).await?;

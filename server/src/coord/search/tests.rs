@@ -26,7 +26,7 @@ fn key(partition: u8, row: u8) -> Bytes {
 fn begin(level: Consistency, segments: &[[u128; 3]]) -> (SearchOp, Requests) {
     let segment = |numbers: &[u128; 3]| {
         let strategy = Strategy::Simple { replication_factor: 3 };
-        let tally = Tally::new(level, &strategy, "dc", numbers.map(|it| (host(it), "dc")));
+        let tally = Tally::new(level, &strategy, "dc", numbers.map(|number| (host(number), "dc")));
         (Hosts::from_slice(&numbers.map(host)), tally)
     };
     let segments: Vec<_> = segments.iter().map(segment).collect();
@@ -87,7 +87,9 @@ fn each_node_gets_one_request_and_a_failure_is_replaced_in_each_segment() {
 
 #[test]
 fn one_round_fills_the_page_however_frequent_the_matches_are() {
-    let (keys_max, nodes, segments) = (100, 9, 256);
+    let keys_max = 100;
+    let nodes = 9;
+    let segments = 256;
     for per_segment in [1, 3, 20, 100, 10_000] {
         // Each segment contributes its matches until the page is full.
         let taken =
@@ -112,22 +114,25 @@ proptest! {
         order in prop::sample::select(vec![Order::Forward, Order::Reverse]),
     ) {
         let current: BTreeMap<_, _> =
-            values.iter().map(|(row, it)| (key(*row, 1), key(it.0, *row))).collect();
-        let (mut range, mut shown) = (TABLE_EPOCH.range(), Vec::new());
+            values.iter().map(|(row, pair)| (key(*row, 1), key(pair.0, *row))).collect();
+        let mut range = TABLE_EPOCH.range();
+        let mut shown = Vec::new();
         loop {
-            let offered = values.iter().flat_map(|(row, it)| {
-                [it.0, it.1].map(|value| (key(value, *row), key(*row, 1)))
+            let offered = values.iter().flat_map(|(row, pair)| {
+                [pair.0, pair.1].map(|value| (key(value, *row), key(*row, 1)))
             });
-            let offered = offered.filter(|it| range.contains(&it.0)).collect();
+            let offered = offered.filter(|(entry, _)| range.contains(entry)).collect();
             let mut round =
                 ViewRound::new(range.clone(), order, offered, None, keys_max, Faults::NONE);
             while let Some(Selection { ranges, .. }) = round.next_read() {
-                let row = |it: &KeyRange| (current[it.start()].clone(), RowCopy::new(Conflict::Lww));
-                let last = ranges.get(read_max - 1).map(|it| it.start().clone());
+                let row = |range: &KeyRange| {
+                    (current[range.start()].clone(), RowCopy::new(Conflict::Lww))
+                };
+                let last = ranges.get(read_max - 1).map(|range| range.start().clone());
                 round.on_rows(ranges.iter().take(read_max).map(row), last);
             }
             let page = round.finish();
-            shown.extend(page.rows.into_iter().map(|it| it.0));
+            shown.extend(page.rows.into_iter().map(|row| row.0));
             let Some(last) = page.resume_after else { break };
             range = if order == Order::Forward { range.after(&last) } else { range.before(&last) };
         }
@@ -150,18 +155,22 @@ proptest! {
     ) {
         let table = table_with_static_column();
         let all = || (0..4).flat_map(|partition| (0..4).map(move |row| (partition, row)));
-        let (mut range, mut read) = (TABLE_EPOCH.range(), Vec::new());
+        let mut range = TABLE_EPOCH.range();
+        let mut read = Vec::new();
         for round in 0.. {
             prop_assert!(round < 40);
             let mut found = Candidates::default();
             for replica in &replicas {
-                let mut rest = replica.iter().map(|it| key(it.0, it.1)).filter(|it| range.contains(it));
+                let entries = replica.iter().map(|&(value, row)| key(value, row));
+                let mut rest = entries.filter(|entry| range.contains(entry));
                 let keys: Vec<_> = rest.by_ref().take(returned_max).collect();
                 let frontier = rest.next().and(keys.last().cloned());
                 merge(&mut found, Candidates { keys, frontier, next_score: None }, Order::Forward);
             }
             let Selection { ranges, resume_after } = Selection::new(&table, &range, &found, keys_max);
-            read.extend(ranges.iter().flat_map(|range| all().filter(|it| range.contains(&key(it.0, it.1)))));
+            read.extend(ranges.iter().flat_map(|range| {
+                all().filter(|pair| range.contains(&key(pair.0, pair.1)))
+            }));
             let Some(last) = resume_after else { break };
             range = range.after(&last);
         }

@@ -49,7 +49,8 @@ impl ViewRound {
             bytes += row.len();
             bytes > CANDIDATE_BYTES_MAX
         });
-        let (unread, rows) = (KeyRange::all(), Vec::new());
+        let unread = KeyRange::all();
+        let rows = Vec::new();
         let mut round = Self { range, order, frontier: None, offered, unread, rows, faults };
         if let Some(frontier) = frontier {
             round.end_at(frontier);
@@ -83,7 +84,8 @@ impl ViewRound {
         plant!(self.faults, ShortReadKeepsFrontier, return self.offered.clear());
         let Some(last) = resume_after else { return self.offered.clear() };
         self.unread = self.unread.after(&last);
-        let (all, unread) = (self.offered.len(), self.unread_keys().count());
+        let all = self.offered.len();
+        let unread = self.unread_keys().count();
         if unread > 0 {
             // The rows are large, so the round shrinks to about as many as one read returns.
             self.keep_first((all - unread).min(all / 2));

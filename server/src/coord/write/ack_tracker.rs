@@ -100,7 +100,8 @@ impl AckTracker {
         let mut targets: SmallVec<[Target; HOSTS_INLINE]> = SmallVec::new();
         let mut unhinted = Hosts::new();
         for &replica in &write_targets.replicas {
-            let stand_in = write_targets.stand_ins.iter().find(|it| it.absent == replica);
+            let stand_in =
+                write_targets.stand_ins.iter().find(|stand_in| stand_in.absent == replica);
             if let Some(StandIn { host, .. }) = stand_in {
                 let missed = Hosts::from_elem(replica, 1);
                 let send = SendTo { to: *host, as_stand_in: true, missed };
@@ -184,8 +185,9 @@ impl AckTracker {
     /// Returns a replica that has responded or failed, and whether it has the write. Each is
     /// returned once. Stand-ins and replicas that are down are never returned.
     pub(super) fn take_response(&mut self) -> Option<(HostId, bool)> {
-        let is_new =
-            |it: &&mut Target| it.state != SendState::Open && !it.is_taken && !it.send.as_stand_in;
+        let is_new = |target: &&mut Target| {
+            target.state != SendState::Open && !target.is_taken && !target.send.as_stand_in
+        };
         let target = self.targets.iter_mut().find(is_new)?;
         target.is_taken = true;
         Some((target.replica, target.state == SendState::Acknowledged))
@@ -218,8 +220,9 @@ impl AckTracker {
 
     /// Returns the answer if the level is met or no response is outstanding.
     fn settle(&mut self) -> Option<WriteOutcome> {
-        let is_open =
-            |it: &Target| it.state == SendState::Open && Some(it.send.to) == self.waits_for;
+        let is_open = |target: &Target| {
+            target.state == SendState::Open && Some(target.send.to) == self.waits_for
+        };
         if self.tally.is_met() && !self.targets.iter().any(is_open) {
             let ack_count = self.ack_count();
             self.answer(Ok(ack_count))
@@ -233,7 +236,10 @@ impl AckTracker {
     fn ack_count(&self) -> AckCount {
         let acknowledged =
             self.targets.iter().filter(|target| target.state == SendState::Acknowledged);
-        AckCount::of(&self.empty_tally, acknowledged.map(|it| (it.send.to, it.send.as_stand_in)))
+        AckCount::of(
+            &self.empty_tally,
+            acknowledged.map(|target| (target.send.to, target.send.as_stand_in)),
+        )
     }
 }
 

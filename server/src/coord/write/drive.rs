@@ -252,8 +252,9 @@ impl Coordinator {
                     }
                 });
                 let stand_ins = plan.stand_in_names(ack_count);
-                let stamped = request.stamped.iter().flat_map(|it| &it.stamped);
-                let warnings = stamped.map(|it| it.warnings).chain([request.warnings]).collect();
+                let stamped = request.stamped.iter().flat_map(|stamp| &stamp.stamped);
+                let warnings =
+                    stamped.map(|stamped| stamped.warnings).chain([request.warnings]).collect();
                 let result = WriteResult { written, ack_count, stand_ins, warnings };
                 return self.respond(request, Ok(result));
             }

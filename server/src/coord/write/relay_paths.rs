@@ -40,12 +40,13 @@ impl RelayPaths {
         let with_receivers = |&relay: &HostId| {
             let is_reached = |&receiver: &HostId| {
                 let failure = self.0.get(&RelayPath { relay, receiver, is_large });
-                receiver != relay && failure.is_none_or(|it| it.retry_at <= now)
+                receiver != relay && failure.is_none_or(|failure| failure.retry_at <= now)
             };
             (relay, hosts.iter().copied().filter(is_reached).collect::<Hosts>())
         };
         // `max_by_key` returns the last of equal elements, so the order is reversed.
-        let best = hosts.iter().rev().map(with_receivers).max_by_key(|(_, it)| it.len());
+        let best =
+            hosts.iter().rev().map(with_receivers).max_by_key(|(_, receivers)| receivers.len());
         best.filter(|(_, receivers)| !receivers.is_empty())
     }
 
@@ -74,7 +75,7 @@ mod tests {
 
     #[test]
     fn a_failed_path_is_avoided_until_its_pause_ends_or_a_later_write_arrives() {
-        let hosts @ [first, second, third] = [1, 2, 3].map(|it| member(it).host);
+        let hosts @ [first, second, third] = [1, 2, 3].map(|number| member(number).host);
         let start = SystemClock.now().into_std();
         let at = |seconds| start + Duration::from_secs(seconds);
         let path = |relay, receiver| RelayPath { relay, receiver, is_large: false };

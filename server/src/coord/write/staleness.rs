@@ -240,7 +240,7 @@ mod tests {
         let delays = ReplicationDelays::default();
         let now = SystemClock.now().into_std();
         for number in 2..100 {
-            let is_member = |it| it == host(1) || it == host(number);
+            let is_member = |node| node == host(1) || node == host(number);
             for replica in [1, number, 500] {
                 delays.record(host(replica), Consistency::Quorum, Delay::Fresh, now, is_member);
             }

@@ -31,8 +31,8 @@ impl BatchDots {
     /// Starts to reuse actors: those in `saved` if they were saved under `writer`, and otherwise
     /// new ones with the store id `name`. Call this once.
     pub(in crate::coord) fn open(&self, saved: Option<&[u8]>, writer: StoreId, name: StoreId) {
-        let saved =
-            saved.and_then(|it| postcard::from_bytes::<Saved>(it.strip_prefix(&[VERSION])?).ok());
+        let saved = saved
+            .and_then(|bytes| postcard::from_bytes::<Saved>(bytes.strip_prefix(&[VERSION])?).ok());
         let mut state = self.state.lock();
         let Some(saved) = saved.filter(|saved| saved.writer == writer) else {
             state.store = Some(name);

@@ -20,7 +20,8 @@ fn batch_after<'a>(
     seen: &[Dot],
     of_all: Option<ReadStart>,
 ) -> (Reservations<'a>, Dot) {
-    let (batch, seen) = (dots.begin(), VersionVector::from_iter(seen.to_vec()));
+    let batch = dots.begin();
+    let seen = VersionVector::from_iter(seen.to_vec());
     let lane = batch.reuse(&seen, of_all).unwrap_or_else(|| batch.fresh(|| StoreId(9)));
     let context = MintContext { store: lane.store(), local: Some(&seen), incoming: &seen };
     let dot = lane.mint(context, &mut || 0).unwrap();
@@ -117,7 +118,8 @@ fn too_many_unknown_outcomes_retire_all_actors() {
 #[test]
 fn a_clean_restart_keeps_the_actors_and_the_dots_with_unknown_outcomes() {
     let dots = opened(10);
-    let (done, before_doubt) = (finished(&dots, &[], false), finished(&dots, &[], false));
+    let done = finished(&dots, &[], false);
+    let before_doubt = finished(&dots, &[], false);
     drop(batch(&dots, &[before_doubt], false));
     let saved = dots.close(NODE).unwrap();
     assert_eq!(saved, [1, 1, 7, 7, 0, 0, 0, 1, 4, 7], "the format is stable");
@@ -134,7 +136,8 @@ fn a_clean_restart_keeps_the_actors_and_the_dots_with_unknown_outcomes() {
 fn a_dot_follows_the_row_even_if_the_sequence_was_rolled_back() {
     let dots = opened(0);
     let ahead = Dot::after(finished(&dots, &[], false).actor, 999).unwrap();
-    let (batch, row) = (dots.begin(), VersionVector::from_iter([ahead]));
+    let batch = dots.begin();
+    let row = VersionVector::from_iter([ahead]);
     let lane = batch.reuse(&row, Some(dots.read_start())).unwrap();
     let blind = VersionVector::default();
     let seen = MintContext { store: lane.store(), local: Some(&row), incoming: &blind };

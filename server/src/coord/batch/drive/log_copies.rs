@@ -66,19 +66,22 @@ impl LoggedBatches<'_> {
         let alive = self.coordinator.cluster.alive();
         let me = self.coordinator.cluster.me();
         let members = snapshot.value.members.iter();
-        let others: Vec<_> =
-            members.filter(|it| it.host != me && !snapshot.value.is_lost(it.host)).collect();
+        let others: Vec<_> = members
+            .filter(|member| member.host != me && !snapshot.value.is_lost(member.host))
+            .collect();
         let mut is_alone = others.is_empty();
         plant!(self.coordinator.faults, LogOnOneNode, is_alone = true);
         let needed = if is_alone { 1 } else { HOLDERS };
-        let mut able: Vec<_> = others.into_iter().filter(|it| alive.contains(&it.host)).collect();
+        let mut able: Vec<_> =
+            others.into_iter().filter(|member| alive.contains(&member.host)).collect();
         if able.is_empty() {
             let alone = LogHolders { candidates: vec![me], needed };
             return if is_alone { Ok(alone) } else { Err(BatchError::NoLogHolder) };
         }
         let turn = self.coordinator.random.below(able.len());
         able.rotate_left(turn);
-        let able: Vec<_> = able.into_iter().map(|it| (it.host, Location::of(it))).collect();
+        let able: Vec<_> =
+            able.into_iter().map(|member| (member.host, Location::of(member))).collect();
         let own = snapshot.member(me).map_or(able[0].1, Location::of);
         let mut candidates = in_order(own, &able);
         // This node is the first substitute, because no network fault can separate it.
@@ -163,7 +166,8 @@ impl LoggedBatches<'_> {
             let until = deadline.min(self.coordinator.clock.now() + patience);
             async move { (host, self.store_log_on(host, id, body, until).await) }
         };
-        let (mut candidates, mut asked) = (candidates.iter().copied(), FuturesUnordered::new());
+        let mut candidates = candidates.iter().copied();
+        let mut asked = FuturesUnordered::new();
         let mut copies = LogCopies::default();
         while copies.confirmed < needed {
             while copies.confirmed + asked.len() < needed
@@ -177,7 +181,7 @@ impl LoggedBatches<'_> {
             copies.confirmed += usize::from(matches!(outcome, LogWriteOutcome::Stored));
             copies.refused += usize::from(matches!(outcome, LogWriteOutcome::Refused));
             if matches!(outcome, LogWriteOutcome::Refused | LogWriteOutcome::NotSent) {
-                copies.keepers.retain(|it| *it != host);
+                copies.keepers.retain(|keeper| *keeper != host);
             }
         }
         copies
@@ -242,7 +246,8 @@ impl LoggedBatches<'_> {
     ) -> Option<Result<PeerAnswer, CallError>> {
         let snapshot = self.coordinator.metadata();
         let target = Target { address: snapshot.member(host)?.internode, host: Some(host) };
-        let (epoch, body) = (snapshot.epoch(), Body::from_iter([body]));
+        let epoch = snapshot.epoch();
+        let body = Body::from_iter([body]);
         let reply =
             self.coordinator.pool.call(target, Class::Rows, epoch, request, body, until).await;
         Some(reply.map(|reply| reply.answer))

@@ -97,7 +97,9 @@ impl LoggedBatches<'_> {
         let each = writes.into_iter().zip(needs.iter().copied());
         let each: Vec<_> = each.map(|(write, needs)| self.write_one(write, needs)).collect();
         let mut running = stream::iter(each).buffer_unordered(WRITES_AT_ONCE);
-        let (mut all, mut done, mut failed) = (WriteResult::default(), 0, None);
+        let mut all = WriteResult::default();
+        let mut done = 0;
+        let mut failed = None;
         while let Some(outcome) = running.next().await {
             match outcome {
                 Ok(result) => {

@@ -100,7 +100,9 @@ impl LoggedBatches<'_> {
         let stamped = changed.into_values().map(|row| self.stamp_row_ahead(row, &rewritten, dots));
         let stamped: Vec<_> = stamped.collect();
         let mut stamped = stream::iter(stamped).buffer_unordered(READS_AT_ONCE);
-        let (mut rows, mut result, mut bytes) = (BTreeMap::new(), WriteResult::default(), 0);
+        let mut rows = BTreeMap::new();
+        let mut result = WriteResult::default();
+        let mut bytes = 0;
         while let Some(row) = stamped.next().await {
             let row = row?;
             bytes += COPIES * row.row.len();
@@ -137,7 +139,9 @@ impl LoggedBatches<'_> {
         let FirstRead { row: mut before, replaceable, mut warnings, has_failed, .. } =
             self.read_ahead(&changed, deadline).await.map_err(refused)?;
         let lane = self.reserve_actor(&changed, &mut before, dots, deadline).await;
-        let (mut row, mut own, mut written) = (before.clone(), Vec::<Dot>::new(), Vec::new());
+        let mut row = before.clone();
+        let mut own = Vec::<Dot>::new();
+        let mut written = Vec::new();
         for (write, reads_first) in &changed.writes {
             let mut write = write.clone();
             if *reads_first {
@@ -160,7 +164,8 @@ impl LoggedBatches<'_> {
             written.push(WrittenRow::from(stamped));
         }
         // A change to a merge table has a dot for each cell.
-        let last = own.last().and_then(|own| row.vector().dots().find(|it| it.actor == own.actor));
+        let last =
+            own.last().and_then(|own| row.vector().dots().find(|dot| dot.actor == own.actor));
         dots.minted(&lane, last);
         let key = changed.key.as_bytes().clone();
         let row = if row.is_unwritten() { Bytes::new() } else { row.encode().into() };
@@ -193,7 +198,8 @@ impl LoggedBatches<'_> {
                 break;
             }
             of_all = Some(start());
-            let (table, key) = (Arc::clone(&changed.table), changed.key.clone());
+            let table = Arc::clone(&changed.table);
+            let key = changed.key.clone();
             let read = RowRead::new(table, key, Consistency::All);
             match self.coordinator.read_row_by(&read, until).await {
                 Ok(found) if found.ack_count.stand_ins == 0 => {
@@ -252,11 +258,11 @@ impl LoggedBatches<'_> {
     ) -> Result<FirstRead, WriteError> {
         let is_merge = changed.table.conflict.is_merge();
         let writes = changed.writes.iter().map(|(write, _)| write);
-        let builds_on_context = |it: &&Write| {
-            is_merge || !it.spared.is_empty() || it.change.changes_to_base().is_some()
+        let builds_on_context = |write: &&Write| {
+            is_merge || !write.spared.is_empty() || write.change.changes_to_base().is_some()
         };
         let updates: Vec<_> = writes.filter(builds_on_context).collect();
-        let seen: VersionVector = updates.iter().flat_map(|it| it.context.dots()).collect();
+        let seen: VersionVector = updates.iter().flat_map(|write| write.context.dots()).collect();
         if is_merge || changed.writes.iter().any(|(_, reads_first)| *reads_first) {
             let row = self.read_first_ahead(changed, seen, deadline).await;
             return row.map_err(|error| of_read(&error));

@@ -71,8 +71,10 @@ async fn concurrent_batches_leave_siblings_that_a_batch_with_their_context_resol
 #[tokio::test]
 async fn a_log_holder_replays_a_batch_and_deletes_its_log() {
     let restarted = Restarted::with_peers([true, true], 1).await;
-    let (coordinator, me) = (&restarted.coordinator, restarted.coordinator.cluster.me());
-    let (id, log) = (BatchId::new(5, 7), coordinator.replica.batch_log());
+    let coordinator = &restarted.coordinator;
+    let me = restarted.coordinator.cluster.me();
+    let id = BatchId::new(5, 7);
+    let log = coordinator.replica.batch_log();
     log.keep(me, id, restarted.stamped().await.encode().into()).await.unwrap();
     let alive = coordinator.cluster.alive();
     coordinator.cluster.set_alive(BTreeSet::new());
@@ -110,8 +112,8 @@ async fn the_coordinator_stores_the_second_copy_if_only_one_peer_can() {
     let restarted = Restarted::with_peers([true, true], 1).await;
     restarted.peers[0].refusal.set(Refusal::NoSpace).unwrap();
     let coordinator = &restarted.coordinator;
-    let (batch, holders) =
-        (restarted.stamped().await, coordinator.logged_batches().log_holders().unwrap());
+    let batch = restarted.stamped().await;
+    let holders = coordinator.logged_batches().log_holders().unwrap();
     let keepers =
         coordinator.logged_batches().log_batch(BatchId::new(5, 7), &batch, &holders).await.unwrap();
     assert_eq!(BTreeSet::from_iter(keepers), BTreeSet::from([coordinator.cluster.me(), host(3)]));
@@ -132,8 +134,10 @@ async fn a_logged_batch_is_written_unless_its_coordinator_is_the_only_live_node(
 #[tokio::test]
 async fn a_batch_of_an_older_store_is_not_discarded_by_one_clock() {
     let restarted = Restarted::with_peers([true, true], 1).await;
-    let (coordinator, cluster) = (&restarted.coordinator, &restarted.coordinator.cluster);
-    let (id, log) = (BatchId::new(5, 7), coordinator.replica.batch_log());
+    let coordinator = &restarted.coordinator;
+    let cluster = &restarted.coordinator.cluster;
+    let id = BatchId::new(5, 7);
+    let log = coordinator.replica.batch_log();
     log.keep(cluster.me(), id, restarted.stamped().await.encode().into()).await.unwrap();
     coordinator.replica.commits().renew(StoreId(4_711)).await.unwrap();
     for (bound_us, is_discarded) in [(6, false), (i64::MAX, true)] {

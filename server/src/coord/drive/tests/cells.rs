@@ -32,7 +32,8 @@ impl Restarted {
     fn drop_tables_at_the_peers(&self) {
         let mut value = self.coordinator.cluster.snapshot().unwrap().value.clone();
         for name in ["t", "cells"] {
-            let (keyspace, name) = ("app".to_owned(), name.to_owned());
+            let keyspace = "app".to_owned();
+            let name = name.to_owned();
             let change = MetadataChange::DropTable { keyspace, name, if_exists: false };
             value = change.apply(&value, ChangeId(value.epoch.into())).unwrap();
         }
@@ -144,7 +145,8 @@ async fn a_read_is_repeated_if_the_replica_set_has_changed() {
     for (has_moved, reads) in [(true, 2), (false, 1)] {
         let restarted = Restarted::with_peers([true, true], 1).await;
         restarted.go_ahead_at_the_peers(has_moved);
-        let (table, key) = (Arc::clone(&restarted.table), restarted.key(b"r"));
+        let table = Arc::clone(&restarted.table);
+        let key = restarted.key(b"r");
         let read = RowRead::new(table, key, Consistency::All);
         assert!(restarted.coordinator.read_row(read).await.is_ok());
         let asked = restarted.peers.iter().map(|peer| peer.reads.load(Ordering::Relaxed)).max();
@@ -156,7 +158,8 @@ async fn a_read_is_repeated_if_the_replica_set_has_changed() {
 async fn a_read_of_an_ended_table_epoch_is_outdated() {
     let restarted = Restarted::with_peers([true, true], 1).await;
     restarted.drop_tables_at_the_peers();
-    let (table, key) = (Arc::clone(&restarted.cells), restarted.cells_key());
+    let table = Arc::clone(&restarted.cells);
+    let key = restarted.cells_key();
     let read = RowRead::new(table, key, Consistency::Quorum);
     assert_eq!(restarted.coordinator.read_row(read).await, Err(ReadError::Outdated));
 }
@@ -173,7 +176,8 @@ async fn a_write_ends_at_its_deadline() {
 #[tokio::test]
 async fn a_local_read_contacts_at_most_one_other_replica() {
     let restarted = Restarted::with_peers([true, true], 1).await;
-    let (coordinator, key) = (&restarted.coordinator, restarted.cells_key());
+    let coordinator = &restarted.coordinator;
+    let key = restarted.cells_key();
     let read = |level| coordinator.read_locally(&restarted.cells, &key, level, &RowPart::default());
     assert!(read(Consistency::One).is_some_and(|read| read.unwrap().digest_request.is_none()));
     assert!(read(Consistency::Quorum).is_some_and(|read| read.unwrap().digest_request.is_some()));

@@ -8,7 +8,7 @@ use super::*;
 impl Peer {
     /// Each row that it sends counts as a page.
     pub(super) fn newer_rows(&self, known: &[u8]) -> (PeerAnswer, Body) {
-        let rows = self.replica.get().map(|it| it.reader().newer_rows(known).unwrap());
+        let rows = self.replica.get().map(|replica| replica.reader().newer_rows(known).unwrap());
         let rows = rows.unwrap_or_default();
         self.pages.fetch_add(RowList::entries(&rows).count(), Ordering::Relaxed);
         (PeerAnswer::NewerRows, Body::from_iter([rows]))
@@ -37,15 +37,16 @@ async fn update(node: &Restarted, rows: std::ops::Range<u8>, level: Consistency)
     };
     let write = PartitionWrite { level, ..write_of(rows.map(change).collect()) };
     let written = node.coordinator.write(write).await.unwrap().written;
-    let reads = node.peers.iter().map(|it| it.reads.swap(0, Ordering::Relaxed)).sum();
-    let fetched = node.peers.iter().map(|it| it.pages.swap(0, Ordering::Relaxed)).sum();
+    let reads = node.peers.iter().map(|peer| peer.reads.swap(0, Ordering::Relaxed)).sum();
+    let fetched = node.peers.iter().map(|peer| peer.pages.swap(0, Ordering::Relaxed)).sum();
     [reads, fetched, replaced(&written)]
 }
 
 #[tokio::test]
 async fn each_replica_gets_one_request_and_sends_only_newer_rows() {
     for (level, asked) in [(Consistency::Quorum, 1), (Consistency::All, 2), (Consistency::One, 2)] {
-        let (node, other) = (merging_node(1).await, merging_node(1).await);
+        let node = merging_node(1).await;
+        let other = merging_node(1).await;
         for peer in &node.peers {
             peer.replica.get_or_init(|| Arc::clone(&other.coordinator.replica));
         }
@@ -61,8 +62,9 @@ async fn each_replica_gets_one_request_and_sends_only_newer_rows() {
 
 #[tokio::test]
 async fn appended_rows_take_no_point_reads() {
-    let (node, other) = (merging_node(1).await, merging_node(1).await);
-    let replicas = [&node, &other].map(|it| &it.coordinator.replica);
+    let node = merging_node(1).await;
+    let other = merging_node(1).await;
+    let replicas = [&node, &other].map(|node| &node.coordinator.replica);
     for peer in &node.peers {
         peer.replica.get_or_init(|| Arc::clone(replicas[1]));
     }
@@ -71,7 +73,7 @@ async fn appended_rows_take_no_point_reads() {
         let rows = node.peers[0].applied.lock().remove(0);
         replicas[1].apply(rows, Cause::Write, &[]).await.unwrap();
     }
-    assert_eq!(replicas.map(|it| it.store_stats().reads), [0, 0]);
+    assert_eq!(replicas.map(|replica| replica.store_stats().reads), [0, 0]);
     for rows in [0..51, 199..250] {
         assert_eq!(update(&node, rows, Consistency::All).await, [2, 0, 1]);
     }

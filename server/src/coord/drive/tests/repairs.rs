@@ -25,12 +25,15 @@ impl Restarted {
     }
 
     async fn read_at_quorum(&self, by: By) -> Result<RowCopy, ReadError> {
-        let (table, key, level) = (Arc::clone(&self.table), self.key(b"a"), Consistency::Quorum);
+        let table = Arc::clone(&self.table);
+        let key = self.key(b"a");
+        let level = Consistency::Quorum;
         if let By::Key = by {
             let read = RowRead::new(table, key, level);
             return self.coordinator.read_row(read).await.map(|found| found.row);
         }
-        let (tokens, range) = (key.token()..=key.token(), key.partition().range());
+        let tokens = key.token()..=key.token();
+        let range = key.partition().range();
         let read = RangeRead { table, tokens, range, rows_max: 5, order: Order::Forward, level };
         self.read_range(&read).await.map(|mut page| page.rows.remove(0).1)
     }
@@ -94,14 +97,16 @@ async fn a_read_continues_after_a_digest_mismatch_without_asking_for_the_digest_
         }
     }
     let ahead = Restarted::ahead(1).await;
-    let (key, level) = (ahead.key(b"a"), Consistency::Quorum);
+    let key = ahead.key(b"a");
+    let level = Consistency::Quorum;
     let table = Arc::new(Table {
         speculative_retry: SpeculativeRetry::Never,
         ..Table::clone(&ahead.table)
     });
     let local =
         ahead.coordinator.read_locally(&table, &key, level, &RowPart::default()).unwrap().unwrap();
-    let (request, mismatch) = (local.digest_request.unwrap(), Arc::new(Mismatch(Notify::new())));
+    let request = local.digest_request.unwrap();
+    let mismatch = Arc::new(Mismatch(Notify::new()));
     let listener = Arc::downgrade(&mismatch);
     ahead.coordinator.request_digest(&request, &key, listener);
     tokio::time::timeout(WAIT, mismatch.0.notified()).await.unwrap();

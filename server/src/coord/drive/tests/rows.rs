@@ -23,8 +23,10 @@ async fn rows_of_one_write_are_stamped_together_and_sent_together() {
     let mut write = write_of(changes);
     write.level = Consistency::All;
     let written = confirmed.coordinator.write(write).await.unwrap().written;
-    let versions: Vec<usize> =
-        written.iter().map(|it| it.row.clone().into_siblings().unwrap().versions().len()).collect();
+    let versions: Vec<usize> = written
+        .iter()
+        .map(|result| result.row.clone().into_siblings().unwrap().versions().len())
+        .collect();
     assert_eq!(versions.len(), 3, "each change is answered");
     for peer in &confirmed.peers {
         let applied = peer.applied.lock();
@@ -73,8 +75,10 @@ async fn each_delete_without_context_removes_what_it_reads_first() {
     assert_eq!(confirmed.forwarded(), [0, 0], "a confirmed replica stamps its own writes");
     let removals = [&b"a"[..], b"b"].map(|row| confirmed.removal(row)).to_vec();
     let written = confirmed.coordinator.write(write_of(removals)).await.unwrap().written;
-    assert_eq!(written.iter().map(|it| it.replaced).collect::<Vec<_>>(), [1, 1]);
-    assert!(written.iter().all(|it| it.row.clone().into_siblings().unwrap().is_tombstone()));
+    assert_eq!(written.iter().map(|result| result.replaced).collect::<Vec<_>>(), [1, 1]);
+    assert!(
+        written.iter().all(|result| result.row.clone().into_siblings().unwrap().is_tombstone())
+    );
 }
 
 #[tokio::test]
@@ -95,7 +99,8 @@ async fn nothing_is_written_if_the_read_for_a_delete_fails() {
 #[tokio::test]
 async fn a_forwarded_write_round_trips_through_its_encoding() {
     let restarted = Restarted::with_peers([true, true], 1).await;
-    let (table, operand) = (Arc::clone(&restarted.cells), Bytes::from_static(b"operand"));
+    let table = Arc::clone(&restarted.cells);
+    let operand = Bytes::from_static(b"operand");
     let cells = RowChange::cells(table, restarted.key(b"c"), operand);
     let mut write = write_of(vec![restarted.insert(b"a"), restarted.removal(b"b"), cells]);
     for checked in write.versioned_mut().take(1) {
@@ -142,7 +147,8 @@ async fn a_traced_read_records_the_merged_row() {
     confirmed.coordinator.write(write_of(vec![confirmed.insert(b"a")])).await.unwrap();
     let trace = Trace::begin(Arc::new(SystemClock), ([127, 0, 0, 1], 7000).into());
     let table = Arc::clone(&confirmed.table);
-    let (key, level) = (confirmed.key(b"a"), Consistency::One);
+    let key = confirmed.key(b"a");
+    let level = Consistency::One;
     let read = RowRead::new(table, key, level);
     confirmed.coordinator.tracing(trace.clone()).read_row(read).await.unwrap();
     let activities: Vec<String> = trace.events().into_iter().map(|event| event.activity).collect();

@@ -73,7 +73,7 @@ pub(in crate::coord) struct Span {
 impl Span {
     /// Returns the ring partitions that overlap a token range.
     pub(in crate::coord) fn of(all: Partitions, tokens: &RangeInclusive<Token>) -> Self {
-        let [first, last] = [tokens.start(), tokens.end()].map(|it| all.partition_of(*it));
+        let [first, last] = [tokens.start(), tokens.end()].map(|token| all.partition_of(*token));
         Self { all, first, last }
     }
 
@@ -82,14 +82,15 @@ impl Span {
         if first == last {
             return is_so(first);
         }
-        all.iter().filter(|it| (first..=last).contains(it)).all(is_so)
+        all.iter().filter(|partition| (first..=last).contains(partition)).all(is_so)
     }
 }
 
 impl ReplicaPlan {
     /// Returns the metadata and the ring partition against which responses are checked.
     pub(in crate::coord) fn plan_epoch(&self) -> PlanEpoch<'_> {
-        let (all, first) = (self.snapshot.ring.partitions(), self.partition);
+        let all = self.snapshot.ring.partitions();
+        let first = self.partition;
         PlanEpoch { snapshot: &self.snapshot, partitions: Span { all, first, last: first } }
     }
 
@@ -119,7 +120,7 @@ impl ReplicaPlan {
     /// Returns the down replicas for which `host` stands in. The list is empty for a replica.
     pub(in crate::coord) fn absent_of(&self, host: HostId) -> Missed {
         let stand_ins = self.targets.stand_ins.iter();
-        stand_ins.filter(|it| it.host == host).map(|it| it.absent).collect()
+        stand_ins.filter(|stand_in| stand_in.host == host).map(|stand_in| stand_in.absent).collect()
     }
 
     /// Returns the replicas that are only in the new replica set of a moving ring partition.
@@ -138,7 +139,7 @@ impl ReplicaPlan {
     pub(in crate::coord) fn relies_on_stand_ins(&self) -> bool {
         let lacks_replicas =
             || self.tally().check_alive(|host| self.alive.contains(&host)).is_err();
-        self.targets.stand_ins.iter().any(|it| !it.is_remote || lacks_replicas())
+        self.targets.stand_ins.iter().any(|stand_in| !stand_in.is_remote || lacks_replicas())
     }
 
     /// Returns the stand-ins for the down replicas.
@@ -189,7 +190,8 @@ impl Coordinator {
     ) -> Result<Arc<ReplicaPlan>, PlacementError> {
         plant!(self.faults, DeleteCountsStandIns, is_strict = false);
         let snapshot = self.metadata();
-        let (mut keyspace, mut is_sloppy) = (Err(PlacementError::Outdated), true);
+        let mut keyspace = Err(PlacementError::Outdated);
+        let mut is_sloppy = true;
         for table in tables {
             keyspace = Ok(keyspace_of(&snapshot, table)?);
             is_sloppy &= table.sloppy_quorum;
@@ -208,7 +210,8 @@ impl Coordinator {
         level: Consistency,
         is_sloppy: bool,
     ) -> Result<Arc<ReplicaPlan>, PlacementError> {
-        let (alive, placement) = (self.cluster.alive(), &keyspace.placement);
+        let alive = self.cluster.alive();
+        let placement = &keyspace.placement;
         let wanted = PlanKey { snapshot, alive: &alive, placement, partition, level, is_sloppy };
         let plan = if let Some(known) = self.plans.find(&wanted) {
             known
@@ -230,7 +233,7 @@ impl Coordinator {
         let (stand_ins, mut tally) = ClusterView { snapshot, alive, me }
             .stand_ins_and_tally(placement, partition, level, is_sloppy);
         plant!(self.faults, CountRemoteStandIn, {
-            let near = stand_ins.iter().map(|it| StandIn { is_remote: false, ..*it });
+            let near = stand_ins.iter().map(|stand_in| StandIn { is_remote: false, ..*stand_in });
             let local = snapshot.member(me).map_or("", |member| &member.datacenter);
             tally = placement.tally(partition, level, local, &near.collect::<Vec<_>>());
         });
@@ -252,10 +255,12 @@ impl Coordinator {
             let is_in_both = |host: &HostId| stampers.contains(host) && new.contains(host);
             partial.extend(replicas.iter().copied().filter(|host| !is_in_both(host)));
         }
-        let live = alive_replicas.iter().copied().chain(stand_ins.iter().map(|it| it.host));
+        let live =
+            alive_replicas.iter().copied().chain(stand_ins.iter().map(|stand_in| stand_in.host));
         let remote_targets = group_remote(snapshot, me, live);
         let targets = WriteTargets { replicas, down, stand_ins: stand_ins.into(), tally };
-        let (snapshot, alive) = (Arc::clone(snapshot), alive_replicas);
+        let snapshot = Arc::clone(snapshot);
+        let alive = alive_replicas;
         Ok(ReplicaPlan {
             snapshot,
             partition,
@@ -321,7 +326,8 @@ impl Coordinator {
         let alive = self.cluster.alive();
         let datacenter = |host| plan.snapshot.member(host).map(|member| &member.datacenter);
         let near = datacenter(self.cluster.me());
-        let (replicas, stand_ins) = (&plan.targets.replicas, plan.stand_ins());
+        let replicas = &plan.targets.replicas;
+        let stand_ins = plan.stand_ins();
         let others = alive.iter().copied().filter(|host| {
             datacenter(*host) == near && !replicas.contains(host) && !stand_ins.contains(host)
         });
@@ -344,7 +350,7 @@ impl Coordinator {
         }
         let now = self.metadata();
         let is_known = now.epoch() >= reply.epoch;
-        let is_placed = |it: PartitionId| now.is_placed_since(it, snapshot.epoch());
+        let is_placed = |partition: PartitionId| now.is_placed_since(partition, snapshot.epoch());
         let newer = NewerEpoch { epoch: now.epoch(), from: reply.from.internode };
         is_known.then(|| if partitions.all(is_placed) { Ok(()) } else { Err(newer) })
     }
@@ -372,7 +378,7 @@ impl Coordinator {
     ) -> Result<(), ReplicaError> {
         let PlanEpoch { snapshot, partitions } = plan_epoch;
         let now = self.metadata();
-        let is_placed = |it: PartitionId| now.is_placed_since(it, snapshot.epoch());
+        let is_placed = |partition: PartitionId| now.is_placed_since(partition, snapshot.epoch());
         plant!(self.faults, SkipRecount, return Ok(()));
         if Arc::ptr_eq(&now, snapshot) || partitions.all(is_placed) {
             return Ok(());

@@ -90,7 +90,8 @@ pub(in crate::coord) fn page_request(
     if let Some(pushdown) = pushdown
         && wanted == RangeRequestKind::Evaluated
     {
-        let (seeks, pushdown) = (form != PageForm::Stored, pushdown.message().clone());
+        let seeks = form != PageForm::Stored;
+        let pushdown = pushdown.message().clone();
         let pushdown_len = len(&pushdown);
         let request = PeerRequest::EvaluateRange { range, seeks, pushdown_len, metadata_epoch };
         return (request, Body::from_iter([pushdown, start, end]));
@@ -156,9 +157,9 @@ pub(in crate::coord) fn local_response(
     wanted: RangeRequestKind,
     pushdown: Option<&dyn Pushdown>,
 ) -> PageResponse {
-    let pushdown =
-        pushdown.filter(|it| wanted == RangeRequestKind::Evaluated && it.helps_locally());
-    match (wanted, pushdown.and_then(|it| evaluate(page, it))) {
+    let pushdown = pushdown
+        .filter(|pushdown| wanted == RangeRequestKind::Evaluated && pushdown.helps_locally());
+    match (wanted, pushdown.and_then(|pushdown| evaluate(page, pushdown))) {
         (RangeRequestKind::Digest, _) => PageResponse::Digest(page.digest()),
         (_, Some(evaluated)) => PageResponse::Abridged(evaluated, page.digest()),
         _ => PageResponse::Page(Arc::clone(page)),

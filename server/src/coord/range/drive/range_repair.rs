@@ -46,15 +46,16 @@ impl RangeRepair<'_> {
         mut wait: ReplicaWait,
     ) -> Result<(), AttemptError> {
         let Self { coordinator, plan, lacking, begun_us, .. } = self;
-        let (whole, stale): (Vec<_>, Vec<_>) = lacking.iter().partition(|it| it.rows.is_empty());
+        let (whole, stale): (Vec<_>, Vec<_>) =
+            lacking.iter().partition(|lack| lack.rows.is_empty());
         if stale.is_empty() {
             return Ok(());
         }
         let mut tally = Coordinator::write_quorum_of(plan, read);
-        for host in whole.iter().flat_map(|it| &it.hosts) {
+        for host in whole.iter().flat_map(|lack| &lack.hosts) {
             tally.acknowledge(*host);
         }
-        let stale: Hosts = stale.iter().flat_map(|it| &it.hosts).copied().collect();
+        let stale: Hosts = stale.iter().flat_map(|lack| &lack.hosts).copied().collect();
         if tally.is_met() || !repairs_first(read.level) {
             for host in stale {
                 coordinator.repair_later(plan, host, self.rows_for(host), *begun_us);
@@ -96,11 +97,11 @@ impl RangeRepair<'_> {
     /// A replica that was not read gets every row that any replica lacks. It needs no other rows,
     /// because all replicas that were read have those, and they form a quorum.
     fn rows_for(&self, host: HostId) -> Vec<(Bytes, Bytes)> {
-        if let Some(own) = self.lacking.iter().find(|it| it.hosts.contains(&host)) {
+        if let Some(own) = self.lacking.iter().find(|lack| lack.hosts.contains(&host)) {
             return own.rows.clone();
         }
         // Replicas can lack different range tombstones under the same key.
-        let all: BTreeSet<_> = self.lacking.iter().flat_map(|it| &it.rows).collect();
+        let all: BTreeSet<_> = self.lacking.iter().flat_map(|lack| &lack.rows).collect();
         all.into_iter().cloned().collect()
     }
 }

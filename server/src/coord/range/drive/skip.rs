@@ -25,7 +25,8 @@ impl Coordinator {
         now_us: i64,
         deadline: Instant,
     ) -> Option<DeadRun> {
-        let (snapshot, table) = (self.metadata(), &read.table);
+        let snapshot = self.metadata();
+        let table = &read.table;
         let keyspace = keyspace_of(&snapshot, table).ok()?;
         let partition = snapshot.ring.partition_of(*read.tokens.start());
         let plan = self.replica_plan_in(&snapshot, keyspace, partition, read.level, false).ok()?;
@@ -35,13 +36,16 @@ impl Coordinator {
         {
             return None;
         }
-        let (plan, deadline) = (&*plan, self.halfway_to(deadline));
-        let (retry, nearest) = (self.retry_of(plan, table), self.nearest(plan));
+        let plan = &*plan;
+        let deadline = self.halfway_to(deadline);
+        let retry = self.retry_of(plan, table);
+        let nearest = self.nearest(plan);
         let mut wait = ReplicaWait::new(self.speculation(retry, &nearest, Kind::Range, deadline));
         let (mut gather, mut hosts) = ReplicaSelector::begin(&nearest, plan.tally().clone());
         let ask =
             |of| async move { (of, self.client(plan, of, deadline).dead_run(read, now_us).await) };
-        let (mut asked, mut agreed) = (FuturesUnordered::new(), None::<DeadRun>);
+        let mut asked = FuturesUnordered::new();
+        let mut agreed = None::<DeadRun>;
         while !gather.is_met() {
             asked.extend(hosts.into_iter().map(ask));
             hosts = match wait.next(&mut asked).await {
@@ -66,7 +70,7 @@ impl Coordinator {
             };
         }
         let run =
-            agreed.filter(|it| it.next.as_ref().is_none_or(|key| read.range.contains(key)))?;
+            agreed.filter(|run| run.next.as_ref().is_none_or(|key| read.range.contains(key)))?;
         self.note(|| format!("Skipped {} deleted or expired rows", run.count));
         Some(run)
     }

@@ -140,7 +140,8 @@ impl<'a> SlicesRound<'a> {
         mut slices: SlicesRead<'a>,
         deadline: Instant,
     ) -> Result<Vec<RangePage>, AttemptError> {
-        let (snapshot, table) = (coordinator.metadata(), &slices.read.table);
+        let snapshot = coordinator.metadata();
+        let table = &slices.read.table;
         slices.pushdown = slices.pushdown.filter(|_| snapshot.table_by_id(table.id) == Some(table));
         let mut memory = coordinator.memory().requests.empty();
         if !memory.resize(slices.partitions.len() * PARTITION_BYTES) {
@@ -148,7 +149,8 @@ impl<'a> SlicesRound<'a> {
         }
         let begun_us = coordinator.clock.wall_us();
         let mut round = Self { coordinator, slices, snapshot, plans: vec![], begun_us, deadline };
-        let (mut of_replicas, mut of_stand_ins) = (Unsent::default(), Unsent::default());
+        let mut of_replicas = Unsent::default();
+        let mut of_stand_ins = Unsent::default();
         let partitions = round.plan(&mut of_replicas, &mut of_stand_ins)?;
         let Some(first) = round.plans.first() else { return Ok(Vec::new()) };
         if coordinator.clock.now() >= deadline {
@@ -159,7 +161,8 @@ impl<'a> SlicesRound<'a> {
         hosts.retain(|host| *host != coordinator.cluster.me());
         let retry = table.speculative_retry;
         let speculation = coordinator.speculation(retry, &hosts, Kind::Range, deadline);
-        let (at_last, mut wait) = (speculation.at_last(), ReplicaWait::new(speculation));
+        let at_last = speculation.at_last();
+        let mut wait = ReplicaWait::new(speculation);
         let mut progress = Progress { partitions, is_full: false, memory };
         // A stand-in that does not respond needs a timeout of its own.
         let ask = |request| timeout_at(at_last, round.ask(request, at_last));
@@ -185,7 +188,9 @@ impl<'a> SlicesRound<'a> {
         of_replicas: &mut Unsent,
         of_stand_ins: &mut Unsent,
     ) -> Result<Vec<PartitionRead>, AttemptError> {
-        let (coordinator, snapshot, read) = (self.coordinator, &self.snapshot, self.slices.read);
+        let coordinator = self.coordinator;
+        let snapshot = &self.snapshot;
+        let read = self.slices.read;
         let keyspace = keyspace_of(snapshot, &read.table)?;
         // Partitions with the same replicas rank them alike, so that fewer nodes are asked.
         let mut rankings = Vec::<Hosts>::new();
@@ -196,8 +201,9 @@ impl<'a> SlicesRound<'a> {
             let plan = coordinator.replica_plan_in(snapshot, keyspace, id, read.level, false);
             let Ok(plan) = plan else { break };
             let stand_ins = coordinator.range_stand_ins(&plan, &read.table, &(token..=token));
-            let known = rankings.iter().position(|it| {
-                it.len() == plan.alive.len() && it.iter().all(|host| plan.alive.contains(host))
+            let known = rankings.iter().position(|ranking| {
+                ranking.len() == plan.alive.len()
+                    && ranking.iter().all(|host| plan.alive.contains(host))
             });
             let ranking = known.unwrap_or_else(|| {
                 rankings.push(coordinator.nearest(&plan));
@@ -213,7 +219,8 @@ impl<'a> SlicesRound<'a> {
             of_replicas.add(sender, at, wanted);
             of_replicas.add(others, at, RangeRequestKind::Digest);
             of_stand_ins.add(&stand_ins, at, RangeRequestKind::HeldPage);
-            let (answers, held) = (PageResponses::default(), Vec::new());
+            let answers = PageResponses::default();
+            let held = Vec::new();
             partitions.push(PartitionRead { gather, answers, held, bytes: 0, is_done: false });
             self.plans.push(plan);
         }
@@ -228,7 +235,8 @@ impl<'a> SlicesRound<'a> {
         deadline: Instant,
     ) -> (NodeRequest, Result<SlicesResponse, ReplicaError>) {
         let SlicesRead { read, partitions, total_rows_max, pushdown } = self.slices;
-        let (limit, small) = (self.coordinator.bytes_max(), self.coordinator.memory().large_bytes);
+        let limit = self.coordinator.bytes_max();
+        let small = self.coordinator.memory().large_bytes;
         let budget = limit.clamp(BUDGET_MIN * small, BUDGET_MAX * small);
         // A fetch names few partitions, which may be the largest ones.
         let least = if wanted[0].1 == RangeRequestKind::Page { small } else { 0 };
@@ -247,9 +255,12 @@ impl<'a> SlicesRound<'a> {
             table: Arc::clone(&read.table),
             request,
             pushdown: pushdown.cloned(),
-            partitions: wanted.iter().map(|it| (it.1, Arc::clone(&partitions[it.0]))).collect(),
+            partitions: wanted
+                .iter()
+                .map(|&(at, kind)| (kind, Arc::clone(&partitions[at])))
+                .collect(),
         };
-        let plans: Vec<&ReplicaPlan> = wanted.iter().map(|it| &*self.plans[it.0]).collect();
+        let plans: Vec<&ReplicaPlan> = wanted.iter().map(|&(at, _)| &*self.plans[at]).collect();
         let response =
             self.coordinator.client(plans[0], host, deadline).slices(query, &plans).await;
         ((host, wanted), response)
@@ -265,15 +276,17 @@ impl<'a> SlicesRound<'a> {
     ) -> Result<(), AttemptError> {
         let mut asked = FuturesUnordered::new();
         loop {
-            for (at, it) in progress.unfinished() {
-                if it.gather.is_met() {
-                    let different = it.gather.on_different(it.answers.take_different());
-                    it.is_done = different.is_empty();
-                    plant!(self.coordinator.faults, CompareFirstKey, it.is_done |= at > 0);
+            for (at, partition) in progress.unfinished() {
+                if partition.gather.is_met() {
+                    let different =
+                        partition.gather.on_different(partition.answers.take_different());
+                    partition.is_done = different.is_empty();
+                    plant!(self.coordinator.faults, CompareFirstKey, partition.is_done |= at > 0);
                     unsent.add(&different, at, RangeRequestKind::Page);
                 }
             }
-            let Some(first) = progress.partitions.iter().position(|it| !it.is_done) else {
+            let Some(first) = progress.partitions.iter().position(|partition| !partition.is_done)
+            else {
                 return Ok(());
             };
             for request in unsent.0.drain(..) {
@@ -283,16 +296,23 @@ impl<'a> SlicesRound<'a> {
                 ReplicaEvent::Response(request, found) => progress.on_response(request, found),
                 ReplicaEvent::Failed((from, wanted)) => {
                     for (at, _) in wanted {
-                        if let Some(it) = progress.partitions.get_mut(at).filter(|it| !it.is_done) {
-                            unsent.add(&it.gather.on_failed(from), at, RangeRequestKind::Page);
+                        if let Some(partition) =
+                            progress.partitions.get_mut(at).filter(|partition| !partition.is_done)
+                        {
+                            unsent.add(
+                                &partition.gather.on_failed(from),
+                                at,
+                                RangeRequestKind::Page,
+                            );
                         }
                     }
                 }
                 ReplicaEvent::Slow => {
-                    for (at, it) in progress.unfinished() {
-                        let (plan, table) = (&self.plans[at], &self.slices.read.table);
+                    for (at, partition) in progress.unfinished() {
+                        let plan = &self.plans[at];
+                        let table = &self.slices.read.table;
                         if self.coordinator.retry_of(plan, table) != SpeculativeRetry::Never {
-                            unsent.add(&it.gather.on_slow(), at, RangeRequestKind::Page);
+                            unsent.add(&partition.gather.on_slow(), at, RangeRequestKind::Page);
                         }
                     }
                     wait.speculation.note_asked(unsent.0.first().map(|(host, _)| *host));
@@ -315,7 +335,8 @@ impl<'a> SlicesRound<'a> {
         let most = BUDGET_MAX * coordinator.memory().large_bytes;
         let larger = coordinator.bytes_max().saturating_mul(LIMIT_GROWTH).min(most);
         coordinator.expect_bytes(progress.bytes().max(if progress.is_full { larger } else { 0 }));
-        let (mut pages, mut repairs) = (Vec::with_capacity(self.plans.len()), Vec::new());
+        let mut pages = Vec::with_capacity(self.plans.len());
+        let mut repairs = Vec::new();
         for (at, partition) in progress.partitions.into_iter().enumerate() {
             let PartitionRead { gather, answers, held, .. } = partition;
             // The range tombstones of the pages are already cut to the slices.
@@ -324,7 +345,8 @@ impl<'a> SlicesRound<'a> {
                 coordinator.merge(range, slices.read, merge_slices, answers, &held)?;
             pages.push(page);
             if !lacking.is_empty() {
-                let (plan, wait) = (&*self.plans[at], ReplicaWait::new(speculation.clone()));
+                let plan = &*self.plans[at];
+                let wait = ReplicaWait::new(speculation.clone());
                 let repair = RangeRepair { coordinator, plan, lacking, begun_us, deadline };
                 repairs.push(async move { (at, repair.run(slices.read, &gather, wait).await) });
             }
@@ -342,18 +364,20 @@ impl<'a> SlicesRound<'a> {
 
 impl Progress {
     fn unfinished(&mut self) -> impl Iterator<Item = (usize, &mut PartitionRead)> {
-        self.partitions.iter_mut().enumerate().filter(|(_, it)| !it.is_done)
+        self.partitions.iter_mut().enumerate().filter(|(_, partition)| !partition.is_done)
     }
 
     fn bytes(&self) -> usize {
-        self.partitions.iter().map(|it| it.bytes).sum()
+        self.partitions.iter().map(|partition| partition.bytes).sum()
     }
 
     fn on_response(&mut self, (from, wanted): NodeRequest, response: SlicesResponse) {
         let mut pages = response.pages.into_iter();
         for (at, kind) in wanted {
-            let (page, is_held) = (pages.next(), kind == RangeRequestKind::HeldPage);
-            let partition = self.partitions.get_mut(at).filter(|it| is_held || !it.is_done);
+            let page = pages.next();
+            let is_held = kind == RangeRequestKind::HeldPage;
+            let partition =
+                self.partitions.get_mut(at).filter(|partition| is_held || !partition.is_done);
             let Some(partition) = partition else { continue };
             let Some((page, bytes)) = page else {
                 self.partitions.truncate(at);
@@ -369,7 +393,8 @@ impl Progress {
             }
         }
         // The allowance covers the first partition.
-        let later = self.partitions.iter().skip(1).map(|it| PARTITION_BYTES + it.bytes);
+        let later =
+            self.partitions.iter().skip(1).map(|partition| PARTITION_BYTES + partition.bytes);
         if !self.memory.resize(later.sum()) {
             self.partitions.truncate(1);
         }

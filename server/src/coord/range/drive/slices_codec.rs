@@ -52,9 +52,9 @@ impl SlicesQuery {
         decode_pushdown: impl FnOnce(Bytes) -> Option<Arc<dyn Pushdown>>,
     ) -> Option<Self> {
         let mut entries = RowList::read(body.clone())?.into_iter();
-        let pushdown = Some(entries.next()?.1).filter(|it| !it.is_empty());
+        let pushdown = Some(entries.next()?.1).filter(|encoded| !encoded.is_empty());
         let decode = |(kind, ranges): (Bytes, Bytes)| {
-            let ranges = selected_ranges(ranges).filter(|it| !it.is_empty())?;
+            let ranges = selected_ranges(ranges).filter(|ranges| !ranges.is_empty())?;
             Some((postcard::from_bytes(&kind).ok()?, Slices::from(ranges)))
         };
         let partitions = entries.map(decode).collect::<Option<_>>()?;
@@ -63,7 +63,9 @@ impl SlicesQuery {
 
     /// Returns the ranges of each CQL partition, and whether the node is read as its stand-in.
     pub fn ranges(&self) -> impl Iterator<Item = (&[KeyRange], bool)> {
-        self.partitions.iter().map(|(kind, it)| (&it[..], *kind == RangeRequestKind::HeldPage))
+        self.partitions
+            .iter()
+            .map(|(kind, ranges)| (&ranges[..], *kind == RangeRequestKind::HeldPage))
     }
 
     /// Runs the query for another node.
@@ -75,7 +77,7 @@ impl SlicesQuery {
         let is_full = self.read_each(reader, |wanted, page| {
             let may_abridge = wanted == RangeRequestKind::Evaluated;
             let pushdown = if may_abridge { self.pushdown.as_deref() } else { None };
-            let evaluated = pushdown.and_then(|it| evaluated_answer(&page, it));
+            let evaluated = pushdown.and_then(|pushdown| evaluated_answer(&page, pushdown));
             let (answer, body) = evaluated.unwrap_or_else(|| {
                 let form = PageForm::Unshadowed { may_abridge };
                 page_answer(&page, wanted == RangeRequestKind::Digest, form)
@@ -103,7 +105,7 @@ impl SlicesQuery {
 
     pub(in crate::coord) fn encode(&self) -> (PeerRequest, Body) {
         let mut list = RowList::default();
-        list.push(&[], self.pushdown.as_ref().map_or(&[][..], |it| &it.message()[..]));
+        list.push(&[], self.pushdown.as_ref().map_or(&[][..], |pushdown| &pushdown.message()[..]));
         for (wanted, ranges) in &self.partitions {
             list.push(&[*wanted as u8], &range_list(ranges));
         }
@@ -116,7 +118,8 @@ impl SlicesQuery {
         for (entry, &(wanted, _)) in RowList::entries(body).zip(&self.partitions) {
             let (answer, part) = entry?;
             let answer: PeerAnswer = postcard::from_bytes(answer).ok()?;
-            let (table, part) = ((self.table.conflict, self.order()), body.slice_ref(part));
+            let table = (self.table.conflict, self.order());
+            let part = body.slice_ref(part);
             let asked = (wanted, wanted == RangeRequestKind::Evaluated);
             pages.push(parse_response(table, asked, &answer, &part)?);
         }
@@ -135,7 +138,8 @@ impl SlicesQuery {
         mut visit: impl FnMut(RangeRequestKind, Arc<EncodedPage>) -> Result<(), FetchFailure>,
     ) -> Result<bool, FetchFailure> {
         let SlicesRequest { rows_max, total_rows_max, bytes_max, needs_first, .. } = self.request;
-        let (conflict, mut rows) = (self.table.conflict, 0);
+        let conflict = self.table.conflict;
+        let mut rows = 0;
         let has_clustering = self.table.clustering_key().next().is_some();
         for (at, (wanted, ranges)) in self.partitions.iter().enumerate() {
             let read = |reader: &Reader<'_>| {

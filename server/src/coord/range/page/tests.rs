@@ -47,7 +47,8 @@ fn covered(rows: &[(&'static str, i64)], deletion: Option<i64>) -> ReplicaPage {
     let row = |(key, timestamp): &(&'static str, i64)| {
         (Bytes::from(*key), RowCopy::Cells(inserted_row(*timestamp)))
     };
-    let (heads, rows) = (heads.into_iter().collect(), rows.iter().map(row).collect());
+    let heads = heads.into_iter().collect();
+    let rows = rows.iter().map(row).collect();
     ReplicaPage { heads, rows, has_more: false }
 }
 
@@ -113,7 +114,8 @@ fn hosts(numbers: &[u128]) -> Hosts {
 #[test]
 fn a_digest_that_matches_no_page_is_reported_as_different() {
     let [one, two, three, four] = hosts(&[1, 2, 3, 4])[..] else { unreachable!() };
-    let (known, other) = (page(&["a"], false), page(&["a", "b"], false));
+    let known = page(&["a"], false);
+    let other = page(&["a", "b"], false);
     let mut answers = PageResponses::default();
     answers.add(two, PageResponse::Digest(digest(&known)));
     answers.add(three, PageResponse::Digest(digest(&other)));
@@ -172,7 +174,8 @@ fn a_replica_is_sent_the_range_tombstones_that_it_lacks_and_no_row_that_it_shado
 
 #[test]
 fn an_abridged_page_is_used_only_if_all_responses_agree() {
-    let (whole, abridged) = (covered(&[("pa", 5)], Some(6)), covered(&[("pa", 5)], None));
+    let whole = covered(&[("pa", 5)], Some(6));
+    let abridged = covered(&[("pa", 5)], None);
     let both = hosts(&[1, 2]);
     let merged = merge_pages(vec![abridged.clone()], Order::Forward);
     let with = |other| {

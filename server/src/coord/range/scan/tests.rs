@@ -335,9 +335,8 @@ impl World {
         let all = (0..KEYS).flat_map(|at| (0..ROWS).map(move |row| (at, row)));
         let lives = |(at, row): &(usize, u8)| {
             let concerns = |event: &&(Event, bool)| match event.0 {
-                Event::Insert { partition, row: it } | Event::Delete { partition, row: it } => {
-                    (partition, it) == (*at, *row)
-                }
+                Event::Insert { partition, row: changed }
+                | Event::Delete { partition, row: changed } => (partition, changed) == (*at, *row),
                 Event::DeleteRange { partition, from, to } => {
                     partition == *at && from <= *row && to.is_none_or(|to| *row < to)
                 }
@@ -403,7 +402,8 @@ impl World {
 proptest! {
     #[test]
     fn a_scan_returns_exactly_the_live_rows_with_one_replica_stale_and_one_down(world in worlds()) {
-        let (ring, copies) = (ring(world.nodes), world.copies());
+        let ring = ring(world.nodes);
+        let copies = world.copies();
         let (_, mut range) = everything();
         let mut shown = Vec::new();
         loop {

@@ -104,7 +104,7 @@ impl Coordinator {
         }
         let read = |reader: &Reader<'_>| reader.fetch_part(table.conflict, key, part);
         let (row, encoded) =
-            match self.replica.read_now(|it| it.within(self.bytes_max(), read))?.ok()? {
+            match self.replica.read_now(|reader| reader.within(self.bytes_max(), read))?.ok()? {
                 Ok(found) => found.unzip(),
                 Err(large) => return Some(Err(large)),
             };
@@ -117,7 +117,7 @@ impl Coordinator {
         }
         // The other replica hashes its whole row, and `row` may be only a part.
         let local_digest =
-            encoded.as_ref().map_or_else(|| row.digest(), |it| blake3::hash(it).into());
+            encoded.as_ref().map_or_else(|| row.digest(), |bytes| blake3::hash(bytes).into());
         let whole = if part.unused.is_empty() { None } else { encoded };
         let now = self.clock.now();
         let (host, retry_delay) =

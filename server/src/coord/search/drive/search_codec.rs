@@ -77,8 +77,10 @@ impl SearchRequest {
     pub fn into_local(self) -> LocalSearch {
         let table_epoch = self.table_epoch();
         let whole = KeyRange::new(self.start.clone(), self.end.clone());
-        let ranges =
-            self.tokens().map(|it| table_epoch.range_of_tokens(&it).within(&whole)).collect();
+        let ranges = self
+            .tokens()
+            .map(|tokens| table_epoch.range_of_tokens(&tokens).within(&whole))
+            .collect();
         LocalSearch { table_epoch, ranges, query: Arc::new(self.query), keys_max: self.keys_max }
     }
 }

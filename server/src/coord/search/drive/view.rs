@@ -36,10 +36,13 @@ impl Coordinator {
         deadline: Instant,
     ) -> Result<MergedPage, ReadError> {
         let view_key = ViewKey::new(&source.base, &source.view.key).ok_or(ReadError::Outdated)?;
-        let (table_epoch, keys_max) = (table_epoch(read), read.rows_max.min(ROUND_KEYS_MAX));
+        let table_epoch = table_epoch(read);
+        let keys_max = read.rows_max.min(ROUND_KEYS_MAX);
         let base = RangeRead {
             table: Arc::clone(&source.base),
-            tokens: view_key.base_token(&read.range).map_or(Token::MIN..=Token::MAX, |it| it..=it),
+            tokens: view_key
+                .base_token(&read.range)
+                .map_or(Token::MIN..=Token::MAX, |token| token..=token),
             range: table_epoch.range(),
             rows_max: keys_max,
             order: Order::Forward,
@@ -52,7 +55,8 @@ impl Coordinator {
             is_reverse: read.order == Order::Reverse,
         };
         let found = self.search_built(&base, &search, deadline).await?;
-        let (offered, frontier) = (found.view_and_row_keys(table_epoch), found.frontier);
+        let offered = found.view_and_row_keys(table_epoch);
+        let frontier = found.frontier;
         let range = read.range.clone();
         let mut round =
             ViewRound::new(range, read.order, offered, frontier, keys_max as usize, self.faults);
@@ -94,13 +98,17 @@ impl Coordinator {
                 return Ok(found);
             }
             let snapshot = self.metadata();
-            if snapshot.table_by_id(base.table.id).and_then(|it| it.view(search.index)).is_none() {
+            if snapshot
+                .table_by_id(base.table.id)
+                .and_then(|entry| entry.view(search.index))
+                .is_none()
+            {
                 return Err(ReadError::Outdated);
             }
             if self.clock.now() + 2 * pause >= deadline {
                 let progress =
                     self.replica.indexes().state(table_epoch(base), search.index).progress;
-                let percent = (0..=100_u8).rfind(|it| f64::from(*it) <= 100.0 * progress);
+                let percent = (0..=100_u8).rfind(|percent| f64::from(*percent) <= 100.0 * progress);
                 return Err(ReadError::Building {
                     level: base.level,
                     percent: percent.unwrap_or(0),

@@ -46,7 +46,7 @@ impl Coordinator {
     ) -> Result<HostId, WriteError> {
         let is_mine = self.replica.store_identity().store == store;
         let member = plan.snapshot.value.members.iter().find(|member| member.store == store);
-        let host = if is_mine { Some(self.cluster.me()) } else { member.map(|it| it.host) };
+        let host = if is_mine { Some(self.cluster.me()) } else { member.map(|member| member.host) };
         match host.filter(|host| plan.is_stamping_replica(*host)) {
             Some(host) if plan.alive.contains(&host) => Ok(host),
             Some(host) => Err(key_replica_down(plan, host)),

@@ -85,7 +85,7 @@ impl WriteInFlight {
         coordinator.inject_into_write(&mut request.write);
         let mut needs = StampNeeds {
             reads_base: request.write.changes.iter().any(RowChange::reads_base),
-            reads_first: request.write.changes.iter().any(|it| it.reads_first),
+            reads_first: request.write.changes.iter().any(|row| row.reads_first),
             size_max: coordinator.size_max(&plan, &request.write),
         };
         plant!(
@@ -268,7 +268,7 @@ impl WriteInFlight {
                 }
                 WriteStep::Send(send) => {
                     let (body, relayed) = outgoing.get_or_insert_with(|| self.prepare_sends(rows));
-                    match relayed.iter().find(|it| it.includes(send.to)) {
+                    match relayed.iter().find(|relayed| relayed.includes(send.to)) {
                         Some(relayed) => relayed.send(send),
                         None => self.send(send, body),
                     }
@@ -293,7 +293,7 @@ impl WriteInFlight {
         if let Some(answer) = *answer {
             self.coordinator.measure_late_responses(op, answer);
         } else if steps.iter().any(|step| matches!(step, WriteStep::Answer(Ok(_))))
-            && let Some(request) = request.as_ref().filter(|it| !it.is_restore())
+            && let Some(request) = request.as_ref().filter(|request| !request.is_restore())
         {
             *answer = Some(self.coordinator.measure_answer(&self.plan, op, request.write.level));
         }

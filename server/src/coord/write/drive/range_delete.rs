@@ -80,7 +80,8 @@ impl<'a> RangeDeleter<'a> {
             let plan = coordinator.replica_plan([&*next.table], key.token(), next.level).ok()?;
             let [of_all, of_quorum] = coordinator.wider_levels(&plan, next.level);
             let widest = of_all.or(of_quorum).unwrap_or(next.level);
-            let rows = Some(range.within(&key.partition().range())).filter(|it| !it.is_empty())?;
+            let rows =
+                Some(range.within(&key.partition().range())).filter(|rows| !rows.is_empty())?;
             let of_static = key.is_static().then(|| key.partition().static_range());
             let slices: Slices = of_static.into_iter().chain([rows]).collect();
             // One round has one level, so it ends before a range that needs another.
@@ -111,7 +112,7 @@ impl<'a> RangeDeleter<'a> {
     ) -> Result<MergedPage, ReadError> {
         let coordinator = self.coordinator;
         // The pages that were read ahead serve only the expected order of ranges.
-        self.ahead.take_if(|it| it.front().is_some_and(|(range, ..)| *range != read.range));
+        self.ahead.take_if(|pages| pages.front().is_some_and(|(range, ..)| *range != read.range));
         let token = *read.tokens.start();
         let (plan, ahead) = match self.ahead.as_mut().and_then(VecDeque::pop_front) {
             Some((_, plan, page)) => (plan, Some(page)),
@@ -138,7 +139,7 @@ impl<'a> RangeDeleter<'a> {
             let start = sweep.read.range.start();
             let end = sweep.read.range.end().cloned();
             // Adjacent pages share one announcement.
-            match self.unswept.last_mut().map(|it| &mut it.read) {
+            match self.unswept.last_mut().map(|unswept| &mut unswept.read) {
                 Some(before)
                     if before.tokens == read.tokens && before.range.end() == Some(start) =>
                 {
@@ -234,10 +235,12 @@ impl<'a> RangeDeleter<'a> {
             let mut changes = Vec::new();
             for (key, row) in page.rows {
                 let row = row.into_siblings()?;
-                if row.has_data_from(|it| origin.has_later_timestamp(it) && !origin.overtakes(it)) {
+                if row.has_data_from(|other| {
+                    origin.has_later_timestamp(other) && !origin.overtakes(other)
+                }) {
                     self.warnings.insert(WriteWarning::ClockBehind);
                 }
-                if row.has_data_from(|it| origin.overtakes(it)) {
+                if row.has_data_from(|other| origin.overtakes(other)) {
                     let table = Arc::clone(&read.table);
                     let key = RowKey::read(key).ok()?;
                     changes.push(RowChange::versioned(table, key, Write::clone(&write), false));
@@ -291,7 +294,8 @@ impl Coordinator {
         let replication_factor = u8::try_from(hosts.len()).unwrap_or(u8::MAX);
         let strategy = Strategy::Simple { replication_factor };
         let deadline = self.read_deadline();
-        let tally = Tally::new(Consistency::All, &strategy, "", hosts.iter().map(|it| (*it, "")));
+        let tally =
+            Tally::new(Consistency::All, &strategy, "", hosts.iter().map(|host| (*host, "")));
         let attempt = || async {
             let plan = self.replica_plan([&*read.table], *read.tokens.start(), read.level);
             let mut plan = Arc::unwrap_or_clone(plan.map_err(AttemptError::from)?);

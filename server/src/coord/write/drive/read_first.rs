@@ -89,7 +89,7 @@ impl FirstRead {
     /// Whether `write` would replace a contested cell. The stamp would find that out too, but only
     /// after a commit. A contested local row is merged into the result.
     pub(super) fn find_contested(&mut self, write: &Write) -> bool {
-        let has_origin = write.change.as_cells().is_some_and(|it| it.origin.is_some());
+        let has_origin = write.change.as_cells().is_some_and(|cells| cells.origin.is_some());
         if let Some(local) = self.local.as_ref().filter(|_| has_origin)
             && Skipped::for_stamp(local, write).is_ok_and(|(part, _)| write.is_contested_in(&part))
             && let Ok(local) = Siblings::decode(local)
@@ -250,7 +250,8 @@ impl Coordinator {
     pub(super) fn near_replicas(&self, plan: &ReplicaPlan) -> Hosts {
         let datacenter = |host| plan.snapshot.member(host).map(|member| &member.datacenter);
         let mine = datacenter(self.cluster.me());
-        let near: Hosts = plan.alive.iter().copied().filter(|it| datacenter(*it) == mine).collect();
+        let near: Hosts =
+            plan.alive.iter().copied().filter(|host| datacenter(*host) == mine).collect();
         if near.is_empty() { plan.alive.clone() } else { near }
     }
 
@@ -265,13 +266,17 @@ impl Round<'_> {
     fn read_local(&self) -> Result<(Vec<FirstRead>, Bytes), ReadError> {
         let Self { coordinator, plan, reads, .. } = *self;
         let may_have = plan.alive.contains(&coordinator.cluster.me())
-            && !coordinator.replica.lacks_all(reads.iter().map(|it| it.key.as_ref()));
+            && !coordinator.replica.lacks_all(reads.iter().map(|read| read.key.as_ref()));
         let mut known = RowList::with_capacity(reads.len() * ENTRY_BYTES);
         let mut all: Vec<_> = reads.iter().map(|_| FirstRead::default()).collect();
         let mut bytes = 0;
         for (RowRead { key, .. }, found) in reads.iter().zip(&mut all) {
-            let read =
-                || coordinator.replica.read_now(|it| it.row_and_vector(key.as_bytes()))?.ok()?;
+            let read = || {
+                coordinator
+                    .replica
+                    .read_now(|reader| reader.row_and_vector(key.as_bytes()))?
+                    .ok()?
+            };
             let Some((row, vector)) = may_have.then(read).flatten() else {
                 known.push(key.as_bytes(), &[]);
                 continue;
@@ -367,7 +372,7 @@ impl Round<'_> {
             let until = if answered > 0 && !awaits_local { patient_until } else { deadline };
             let Ok(Some((host, rows))) = timeout_at(until, asked.next()).await else { break };
             awaits_local &= host != me;
-            awaited.retain(|it| *it != host);
+            awaited.retain(|other| *other != host);
             if !awaited.is_empty() && awaited.iter().all(is_sick) && rows.is_ok() && !is_sick(&host)
             {
                 let patience = coordinator.patience() / SICK_PATIENCE_DIVISOR;

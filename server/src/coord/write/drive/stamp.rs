@@ -43,7 +43,7 @@ const READS_ON_ORDINARY_THREADS: usize = 64;
 
 impl WriteInFlight {
     fn size_max(&self) -> usize {
-        self.with_request(|it| self.coordinator.size_max(&self.plan, &it.write))
+        self.with_request(|request| self.coordinator.size_max(&self.plan, &request.write))
             .unwrap_or(usize::MAX)
     }
 
@@ -60,7 +60,7 @@ impl WriteInFlight {
             // This is decided here, because earlier tasks may have found large rows meanwhile.
             let base = &this.coordinator;
             let first = reads.first();
-            let is_large = first.is_some_and(|it| base.replica.expects_large_row(it.table.id));
+            let is_large = first.is_some_and(|read| base.replica.expects_large_row(read.table.id));
             if !is_large && reads.len() <= READS_ON_ORDINARY_THREADS {
                 return this.read(base.for_request(None, 0), reads, purpose).await;
             }
@@ -85,7 +85,7 @@ impl WriteInFlight {
         purpose: ReadPurpose,
     ) {
         let count = reads.len();
-        let table = reads.first().map(|it| it.table.id);
+        let table = reads.first().map(|read| read.table.id);
         if count == 1 {
             // Otherwise, under overload, most writes would read their row and then be refused.
             coordinator.keep_share_of_row();
@@ -165,7 +165,7 @@ impl WriteInFlight {
         let missing = missing.map(|at| at..at + 1).collect();
         found.add(missing, READS_AT_ONCE, read).await?;
         let contested = self.with_request(|request| found.take_contested(&request.write));
-        if let Some(contested) = contested.filter(|it| !it.is_empty()) {
+        if let Some(contested) = contested.filter(|contested| !contested.is_empty()) {
             let read = |(at, first): (usize, FirstRead)| async move {
                 let read = (reads[at].clone(), purpose);
                 Ok((at, vec![coordinator.read_contested(read, first, deadline).await?]))
@@ -219,7 +219,7 @@ impl WriteInFlight {
     pub(super) fn start_stamp(self: &Arc<Self>, missed: &[HostId]) {
         let coordinator = &self.coordinator;
         let changes = self.with_request(|request| {
-            let changes = request.write.changes.iter().map(|it| it.change.clone());
+            let changes = request.write.changes.iter().map(|row| row.change.clone());
             (changes.collect::<Vec<_>>(), request.permit.clone())
         });
         let Some((mut changes, permit)) = changes.filter(|_| !self.is_overdue()) else {
@@ -358,8 +358,8 @@ impl FoundRows<'_> {
     fn take_contested(&mut self, all: &PartitionWrite) -> Vec<(usize, FirstRead)> {
         let take = |RowChange { change, .. }: &RowChange| {
             let ReplicaMutation::Versioned { key, write } = change else { return None };
-            let at = self.reads.binary_search_by(|it| it.key.cmp(key)).ok()?;
-            Some((at, self.rows[at].take_if(|it| it.find_contested(write))?))
+            let at = self.reads.binary_search_by(|read| read.key.cmp(key)).ok()?;
+            Some((at, self.rows[at].take_if(|row| row.find_contested(write))?))
         };
         let contested = all.changes.iter().filter_map(take).collect();
         self.bytes = self.rows.iter().flatten().map(FirstRead::memory).sum();
@@ -373,7 +373,7 @@ impl FoundRows<'_> {
         request.found_memory = Some(self.memory);
         for RowChange { reads_first, change, .. } in &mut request.write.changes {
             let ReplicaMutation::Versioned { key, write } = change else { continue };
-            let Ok(at) = self.reads.binary_search_by(|it| it.key.cmp(key)) else { continue };
+            let Ok(at) = self.reads.binary_search_by(|read| read.key.cmp(key)) else { continue };
             let Some(found) = &mut self.rows[at] else { continue };
             request.warnings.insert(found.warnings);
             if let Change::Cells(cells) = &mut write.change {
@@ -474,7 +474,7 @@ impl Coordinator {
 fn first_reads(write: &PartitionWrite, purpose: ReadPurpose) -> Vec<RowRead> {
     // The rows of a range delete have an origin, and are read only if one of them is contested.
     let has_origin =
-        |row: &RowChange| row.change.cell_write().is_some_and(|it| it.origin.is_some());
+        |row: &RowChange| row.change.cell_write().is_some_and(|cells| cells.origin.is_some());
     let is_read = |row: &RowChange| match purpose {
         ReadPurpose::Stamp => row.reads_first,
         ReadPurpose::StampAhead => row.reads_first || has_origin(row),

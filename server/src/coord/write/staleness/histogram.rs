@@ -23,7 +23,7 @@ impl DelayHistogram {
         self.late_us
             .values()
             .chain([&self.missed])
-            .fold(self.fresh, |sum, it| sum.saturating_add(*it))
+            .fold(self.fresh, |sum, count| sum.saturating_add(*count))
     }
 
     /// Adds the writes of another histogram.
@@ -59,7 +59,8 @@ mod tests {
     #[test]
     fn quantiles_of_a_sum_count_missed_writes_as_infinitely_late() {
         let quantiles = |histogram: &DelayHistogram| {
-            [500, 990, 999].map(|per_mille| histogram.quantile(per_mille).map(|it| it.as_micros()))
+            [500, 990, 999]
+                .map(|per_mille| histogram.quantile(per_mille).map(|delay| delay.as_micros()))
         };
         let mut sum = DelayHistogram::default();
         assert_eq!(quantiles(&sum), [None; 3]);
