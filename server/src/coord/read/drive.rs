@@ -179,6 +179,7 @@ impl Coordinator {
                         let rows = encoded(&[(read.key.as_bytes().clone(), row)]);
                         self.repair_later(plan, to, rows, begun_us);
                     }
+                    // The first round has read the local row, which saves a second read.
                     ReadStep::AskRow { of, .. }
                         if of == self.cluster.me() && local_row.is_some() =>
                     {

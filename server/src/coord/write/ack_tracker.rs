@@ -195,6 +195,7 @@ impl AckTracker {
 
     /// Returns the hints that remain to be stored once the write has finished.
     pub(in crate::coord) fn hints(&self) -> SmallVec<[KeepHint; 2]> {
+        // Handoff sends the keeper's own copy of the row, so the keeper must have the write.
         let has_write = |target: &&Target| target.state == SendState::Acknowledged;
         // A stand-in deletes its rows after the handoff, so a replica is the better keeper.
         let true_replica = |target: &&Target| has_write(target) && !target.send.as_stand_in;

@@ -152,6 +152,7 @@ impl Coordinator {
     fn attempt(&self, mut request: WriteRequest) {
         match self.plan_attempt(&request) {
             Ok(plan) => self.attempt_with(plan, request),
+            // `Unavailable` says that nothing was written, which an earlier attempt may disprove.
             Err(error @ PlacementError::Unavailable(_)) => {
                 let error = request.earlier_error.take().unwrap_or_else(|| error.into());
                 self.respond(request, Err(error));
@@ -169,6 +170,7 @@ impl Coordinator {
         // LWW cells and rows that are already stamped can be sent from any node.
         if let Some(rows) = request.rows_to_merge() {
             let bytes: usize = rows.iter().map(|(key, row)| key.len() + row.len()).sum();
+            // Stamped rows skip both checks. This node has applied them, so they must be sent.
             if bytes > self.size_max(&plan, &request.write) && request.stamped.is_none() {
                 return self.respond(request, Err(WriteError::TooLarge));
             }

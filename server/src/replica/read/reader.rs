@@ -116,6 +116,7 @@ impl Reader<'_> {
     ) -> Result<T, FetchFailure> {
         let engine = self.replica.engine.as_ref();
         let bytes = self.bytes.get();
+        // Both positions are taken before the read, so that a commit during the read shows.
         let tracker = self.replica.write_tracker().map(|tracker| (tracker, tracker.finished()));
         let sequence = engine.sequence();
         let found = read(ReadSource::Latest)?;
@@ -126,6 +127,7 @@ impl Reader<'_> {
             return Ok(found);
         }
         drop(found);
+        // The discarded result must not count towards the limit of the read.
         self.bytes.set(bytes);
         let index = self.replica.range_index();
         let snapshot = RangeIndex::snapshot(index, engine, self.tier, &key.partition().range());

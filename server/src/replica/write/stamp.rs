@@ -133,6 +133,7 @@ impl<R: ActorRule + Send + 'static> Mutation for Stamp<R> {
         let mut operands = Vec::new();
         for change in changes {
             match change {
+                // Operands are merged only after the loop, because a later stamp may still fail.
                 ReplicaMutation::Cells { key, operand } => operands.push((key, operand)),
                 ReplicaMutation::Versioned { key, mut write } => {
                     plant!(txn.faults, VectorWithoutCells, {

@@ -148,6 +148,7 @@ impl WriteInFlight {
 
     /// Records that this node has synced the write to disk.
     pub(super) fn on_local_sync(self: &Arc<Self>) {
+        // The replica set may have changed during the sync, so this node is checked like a peer.
         let response = of_acknowledgement(self.check_local_epoch());
         self.on_response(self.coordinator.cluster.me(), &response);
     }
@@ -245,6 +246,7 @@ impl WriteInFlight {
         let mut request = None;
         let newer = state.newer;
         if steps.iter().any(|step| matches!(step, WriteStep::Answer(_))) {
+            // Only one event can take the request, so the caller is answered once.
             request = state.request.take();
             state.timer.take().inspect(AbortHandle::abort);
         }
