@@ -281,7 +281,7 @@ impl ReplicaClient<'_> {
         if let Some(replica) = self.here() {
             let found = self.read_here(replica, move |reader| query.run(reader)).await?;
             self.coordinator.trace.note(Component::Replica, || match &found {
-                Ok(it) => format!("Read slices of {} partitions here", it.pages.len()),
+                Ok(slices) => format!("Read slices of {} partitions here", slices.pages.len()),
                 Err(failure) => failure.to_string(),
             });
             plans

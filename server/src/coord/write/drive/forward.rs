@@ -124,7 +124,9 @@ impl Coordinator {
     pub(super) fn stampers(&self, plan: &ReplicaPlan) -> Hosts {
         let mut hosts = self.nearest(plan);
         hosts.retain(|host| plan.is_stamping_replica(*host));
-        hosts.sort_by_key(|it| (self.changes_level(plan, *it), self.cluster.has_sick_disk(*it)));
+        hosts.sort_by_key(|host| {
+            (self.changes_level(plan, *host), self.cluster.has_sick_disk(*host))
+        });
         hosts
     }
 
@@ -162,7 +164,7 @@ impl Coordinator {
         let stampers = self.stampers(plan).into_iter();
         let key_replica = write.idempotency_key().map(|key| self.host_of_key(plan, key.store).ok());
         let targets =
-            stampers.chain(stand_in).filter(|to| key_replica.is_none_or(|it| it == Some(*to)));
+            stampers.chain(stand_in).filter(|to| key_replica.is_none_or(|host| host == Some(*to)));
         // A write at a local level stays in its data center, even if a disk there is sick.
         let mut stays_near =
             refusal == WriteError::NoSpace || self.cluster.has_sick_disk(self.cluster.me());
