@@ -79,7 +79,7 @@ fn a_list_of_files_that_the_last_release_began_is_resumed() -> Result<()> {
     place.write("b.csv", "w\nx\ny\nz\n")?;
     let copy = "COPY app.t FROM 'a.csv, b.csv' WITH RESUME = true";
     place.fail(&format!("{copy} AND MAXPARSEERRORS = 1"))?;
-    let mut state: serde_json::Value = serde_json::from_str(&place.read("a.csv.list.copystate")?)?;
+    let mut state: Value = serde_json::from_str(&place.read("a.csv.list.copystate")?)?;
     let mark = state["mark"].as_object_mut().context("the state has a mark")?;
     for field in ["modified", "was_empty"] {
         mark.remove(field).context(field)?;
