@@ -8,7 +8,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use repair::changes::{ChangeId, Cursor, LogEntry, LogPage, appended};
+use repair::changes::{ChangeId, Cursor, LogEntry, LogPage};
 use ring::{RunPosition, StoreId};
 use schema::{LogId, RowKey};
 use serde::{Deserialize, Serialize};
@@ -48,7 +48,6 @@ pub struct LogQuery {
     /// The sender's wall time, which relates [`Cursor::Since`] to the clock of this node.
     pub now_us: u64,
     /// The place of the page that the cursor comes from.
-    #[serde(deserialize_with = "appended")]
     pub place: Option<RunPosition>,
 }
 
@@ -62,7 +61,6 @@ pub enum LogAnswer {
         /// The size of the next entry if [`LogQuery::bytes_max`] has kept it out, and otherwise 0.
         next_bytes: usize,
         /// A place of the store that covers the page.
-        #[serde(deserialize_with = "appended")]
         place: Option<RunPosition>,
     },
     /// Retention has removed entries after the cursor.

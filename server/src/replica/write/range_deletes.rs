@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use repair::version::{ClientClock, ClientId, Origin, Write, WriteWarnings};
 use ring::Token;
 use schema::{KeyRange, RowKey};
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Serialize};
 
 use crate::replica::Replica;
 use crate::store::commit::{CommitError, Mutation, WriteTxn};
@@ -38,8 +38,7 @@ pub struct RangeDelete {
     pub start: Bytes,
     /// The key after the last one.
     pub end: Option<Bytes>,
-    /// The clock of `origin`. The message may end before it.
-    #[serde(deserialize_with = "clock_if_present")]
+    /// The clock of `origin`.
     pub clock: Option<ClientClock>,
 }
 
@@ -147,11 +146,6 @@ impl RangeDeletes {
     }
 }
 
-#[expect(clippy::unnecessary_wraps, reason = "serde requires this signature")]
-fn clock_if_present<'a, D: Deserializer<'a>>(from: D) -> Result<Option<ClientClock>, D::Error> {
-    Ok(Option::deserialize(from).unwrap_or_default())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -174,10 +168,12 @@ mod tests {
     }
 
     #[test]
-    fn the_clock_follows_what_earlier_releases_send() {
-        let decode = |bytes| postcard::from_bytes::<RangeDelete>(bytes).unwrap();
+    fn an_announcement_keeps_its_bytes() {
         let bytes = [7, 4, 6, 2, 1, b'a', 0, 1, 8, 2, 1];
         let clock = Some(ClientClock { behind_us: 4, delay_us: 1, is_measured: true });
-        assert_eq!(decode(&bytes[..]), RangeDelete { clock, ..decode(&bytes[..7]) });
+        let announcement: RangeDelete = postcard::from_bytes(&bytes).unwrap();
+        assert_eq!(announcement.clock, clock);
+        assert_eq!(announcement.start, "a");
+        assert_eq!(postcard::to_stdvec(&announcement).unwrap(), bytes);
     }
 }
