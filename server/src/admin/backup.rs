@@ -129,8 +129,7 @@ struct Destination {
     url: String,
     /// The limit of each node, in bytes per second.
     rate: Option<u64>,
-    /// Whether the body is a list of the settings and the key of the repository. Earlier releases
-    /// refuse this parameter.
+    /// Whether the body is a list of the settings and the key of the repository.
     #[serde(default)]
     encrypted: bool,
 }

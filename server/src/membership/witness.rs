@@ -170,7 +170,7 @@ impl Witness {
         }
     }
 
-    /// Whether this process has exchanged places with `host`, whose release therefore has runs.
+    /// Whether this process has exchanged places with `host`.
     pub fn has_met(&self, host: HostId) -> bool {
         self.state.met.lock().contains(&host)
     }

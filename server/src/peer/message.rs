@@ -261,7 +261,7 @@ pub enum PeerRequest {
     ReadLarge {
         /// The read is refused with [`Refusal::OverLimit`] if it needs more.
         bytes_max: u64,
-        /// Ignored. Earlier releases send the version vector of a row that they do not need.
+        /// Empty and ignored. It stays because 0.1.7 expects the field.
         known: Bytes,
         /// The encoded request.
         read: Bytes,

@@ -388,7 +388,6 @@ impl WriteRequest {
     }
 
     /// Whether a divisible write was refused for the total of its rows, and not for one of them.
-    /// Release 0.1.6 checks no other total.
     fn rewrites_too_much(&self, error: &WriteError) -> bool {
         let WriteError::Invalid(RowError::TooLong { bytes }) = *error else { return false };
         let limit = self.write.versioned().next().map(RewrittenBytes::limit);

@@ -166,7 +166,7 @@ impl PurgeTask<'_> {
     ///
     /// Another clock must have reached half of the wait before `now`. A ripe row was dead a whole
     /// wait before `now`, so it is dead by that clock too. This protects a row with no other
-    /// replica, or whose replicas run a release that does not consult its clock.
+    /// replica.
     pub(super) async fn check_members(&self, now: i64) -> Result<(), Blocked> {
         plant!(self.node.faults, PurgeByTime, return Ok(()));
         let wait = self.snapshot.wait_of(TableId(self.place.0.table), self.age);
