@@ -30,7 +30,7 @@ fn link(cache: &VectorCache, number: usize, vectors: &[Vec<f32>]) {
 
 fn numbers(cache: &VectorCache, query: &[f32], count: usize) -> Vec<usize> {
     let mut numbers: Vec<_> =
-        search(cache, query, count).iter().map(|(_, number)| number).collect();
+        search(cache, query, count).iter().map(|(_, number)| *number).collect();
     numbers.sort_unstable();
     numbers
 }
