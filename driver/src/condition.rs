@@ -38,7 +38,7 @@ pub(crate) fn is_conditional(mut text: &str) -> bool {
 pub(crate) fn changes_schema(mut text: &str) -> bool {
     let mut next_is = |words: [&str; 3]| {
         next_word(&mut text)
-            .is_some_and(|word| words.iter().any(|it| word.eq_ignore_ascii_case(it)))
+            .is_some_and(|word| words.iter().any(|expected| word.eq_ignore_ascii_case(expected)))
     };
     next_is(["CREATE", "ALTER", "DROP"]) && !next_is(["ROLE", "USER", "IDENTITY"])
 }

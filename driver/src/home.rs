@@ -76,7 +76,9 @@ impl LoadBalancingPolicy for Home {
         let mut plan: Vec<_> = self.others.fallback(request, cluster).collect();
         let balancer = self.balancer();
         plan.retain(|(node, _)| balancer.allows(node, request, cluster));
-        plan.sort_by_cached_key(|(it, _)| (!it.is_connected(), Some(&it.datacenter) != datacenter));
+        plan.sort_by_cached_key(|(node, _)| {
+            (!node.is_connected(), Some(&node.datacenter) != datacenter)
+        });
         Box::new(plan.into_iter())
     }
 

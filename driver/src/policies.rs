@@ -51,7 +51,8 @@ impl Policies {
     /// `DefaultPolicy` only chooses a location, and picks a random replica there.
     pub(crate) fn stall_detector(&self, session: &Arc<Session>) -> Option<StallDetector> {
         let standard = DefaultPolicy::default().name();
-        let is_standard = self.load_balancing.as_ref().is_none_or(|it| it.name() == standard);
+        let is_standard =
+            self.load_balancing.as_ref().is_none_or(|policy| policy.name() == standard);
         (is_standard && self.speculative.is_none())
             .then(|| StallDetector::new(Arc::clone(session), self.has_load_balancing()))
     }

@@ -124,7 +124,8 @@ impl<T: Ord> Resolve<T> for Maximum {
 /// use starling_driver::resolve;
 ///
 /// struct Player { best: i32 }
-/// let rules = resolve::columns().column(|it: &mut Player| &mut it.best, resolve::greatest);
+/// let rules =
+///     resolve::columns().column(|player: &mut Player| &mut player.best, resolve::greatest);
 /// ```
 pub fn columns<T>() -> Columns<T> {
     Columns::new()

@@ -131,7 +131,11 @@ impl Schema {
             tables.map(|(name, table)| (name.clone(), columns(table))).collect()
         };
         let keyspaces = theirs.keyspaces_iter();
-        Self { keyspaces: keyspaces.map(|(name, it)| (name.to_owned(), tables(it))).collect() }
+        Self {
+            keyspaces: keyspaces
+                .map(|(name, keyspace)| (name.to_owned(), tables(keyspace)))
+                .collect(),
+        }
     }
 }
 

@@ -282,7 +282,7 @@ impl fmt::Debug for Tls {
 
 fn read_pem(path: &Path) -> Result<Vec<u8>, String> {
     let mut pem = Vec::new();
-    let read = File::open(path).and_then(|it| it.take(PEM_BYTES_MAX + 1).read_to_end(&mut pem));
+    let read = File::open(path).and_then(|file| file.take(PEM_BYTES_MAX + 1).read_to_end(&mut pem));
     if read.map_err(|error| error.to_string())? as u64 > PEM_BYTES_MAX {
         return Err(format!("it is longer than {PEM_BYTES_MAX} bytes"));
     }
@@ -293,8 +293,9 @@ fn read_pem(path: &Path) -> Result<Vec<u8>, String> {
 fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
     // The parser's errors quote the text, which may be a key or a secret.
     let numbered = (1..).zip(CertificateDer::pem_slice_iter(pem));
-    let all: Vec<_> =
-        numbered.map(|(number, it)| it.map_err(|_| malformed(number))).collect::<Result<_, _>>()?;
+    let all: Vec<_> = numbered
+        .map(|(number, parsed)| parsed.map_err(|_| malformed(number)))
+        .collect::<Result<_, _>>()?;
     if all.is_empty() { Err("no certificate in PEM format".to_owned()) } else { Ok(all) }
 }
 
@@ -334,7 +335,7 @@ impl ServerCertVerifier for Verifier {
             // `openssl req -x509` marks a certificate as a CA. Its dates were checked before that.
             Err(error)
                 if matches!(webpki_cause(&error), Some(webpki::Error::CaUsedAsEndEntity))
-                    && self.trusted.iter().any(|it| it[..] == certificate[..]) => {}
+                    && self.trusted.iter().any(|trusted| trusted[..] == certificate[..]) => {}
             outcome => outcome?,
         }
         if self.checks_name {

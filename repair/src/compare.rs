@@ -216,7 +216,7 @@ pub fn span_of_key(key: &[u8]) -> Span {
 /// Returns the parts of `spans` outside `others`.
 pub fn without(spans: &[Span], others: &[Span]) -> Vec<Span> {
     let others: rangemap::RangeSet<_> =
-        others.iter().filter(|it| !it.is_empty()).cloned().collect();
+        others.iter().filter(|range| !range.is_empty()).cloned().collect();
     spans.iter().flat_map(|span| others.gaps(span)).collect()
 }
 
@@ -244,7 +244,7 @@ mod tests {
             let digests: Vec<_> = listed(&mine).into_iter().map(|(_, digest)| digest).collect();
             let found = Differences::between(&digests, listed(&theirs), Some(vec![rest].into()));
             let found = found.keys(&listed(&mine)).unwrap();
-            let found: Vec<_> = found.iter().map(|(key, it)| (key[0], it.is_some())).collect();
+            let found: Vec<_> = found.iter().map(|(key, theirs)| (key[0], theirs.is_some())).collect();
             let differing = (0..rest).filter(|key| mine.get(key) != theirs.get(key));
             let expected: Vec<_> = differing.map(|key| (key, theirs.contains_key(&key))).collect();
             prop_assert_eq!(found, expected);

@@ -47,7 +47,7 @@ mod tests {
         let of_b = [(a, known(Some(10), None)), (c, known(Some(20), None))].into();
         let of_c = [(a, known(None, None)), (b, known(None, None))].into();
         let times = |nodes: &[(HostId, &CompletenessByPeer)]| {
-            [a, b, c, d].map(|it| complete_as_of_us(it, &nodes.iter().copied().collect(), 99))
+            [a, b, c, d].map(|host| complete_as_of_us(host, &nodes.iter().copied().collect(), 99))
         };
         let all = [(a, &of_a), (b, &of_b), (c, &of_c)];
         assert_eq!(times(&all), [Some(30), None, Some(20), Some(99)]);

@@ -65,14 +65,15 @@ impl RowGarbage {
     fn of_plain(value: &[u8], rules: &ExpiryRules, now: i64) -> Option<Self> {
         let mut row = PlainRow::default();
         row.read_lww(value)?;
-        let values = || row.columns.iter().filter(|it| it.expiry != ABSENT);
-        if values().any(|it| rules.dropped.contains(&it.id)) {
+        let values = || row.columns.iter().filter(|column| column.expiry != ABSENT);
+        if values().any(|column| rules.dropped.contains(&column.id)) {
             return None;
         }
-        let expiring = values().filter_map(|it| Some((last_of([it.expiry])?, it.value.len())));
+        let expiring =
+            values().filter_map(|column| Some((last_of([column.expiry])?, column.value.len())));
         Some(Self {
             drop_at: worth_at(expiring.collect(), rules),
-            removed_from: last_of(values().map(|it| it.expiry).chain(row.marker)),
+            removed_from: last_of(values().map(|column| column.expiry).chain(row.marker)),
             is_removed: row.expiry(&[]).is_over(now),
             null_cells: None,
         })
@@ -101,11 +102,12 @@ impl RowGarbage {
             Some(i64::MIN)
         } else if row.has_cells() {
             let cells = row.expiring_cells().into_iter();
-            worth_at(cells.map(|(at, it)| (at, weight_of_cell(it))).collect(), rules)
+            worth_at(cells.map(|(at, version)| (at, weight_of_cell(version))).collect(), rules)
         } else {
-            let weigh = |it: &Version| {
-                let expiries = it.columns.iter().map(|column| column.expiry).chain(it.marker);
-                Some((last_of(expiries)?, it.columns.as_bytes().len()))
+            let weigh = |version: &Version| {
+                let expiries =
+                    version.columns.iter().map(|column| column.expiry).chain(version.marker);
+                Some((last_of(expiries)?, version.columns.as_bytes().len()))
             };
             worth_at(row.versions().iter().filter_map(weigh).collect(), rules)
         };

@@ -55,7 +55,7 @@ impl Garbage {
     pub fn of_encoded(bytes: &Bytes) -> Result<Option<Self>, DecodeError> {
         let mut row = PlainRow::default();
         if row.read_lww(bytes).is_some() && row.expiry(&[]) != ABSENT {
-            return Ok(earliest(row.columns.iter().map(|it| it.expiry).chain(row.marker)));
+            return Ok(earliest(row.columns.iter().map(|column| column.expiry).chain(row.marker)));
         }
         Ok(Self::of_row(&Row::decode(bytes)?))
     }

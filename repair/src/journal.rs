@@ -81,7 +81,7 @@ impl Journal {
     pub fn restore(&mut self, stored: StoredTrust) {
         for (host, store, verified, spans) in stored.0 {
             let mut peer = Peer::new(store, self.numbers.start);
-            peer.verified.extend(verified.into_iter().filter(|it| !it.is_empty()));
+            peer.verified.extend(verified.into_iter().filter(|range| !range.is_empty()));
             (peer.trusted, peer.asked) = (spans.into(), self.numbers.end);
             self.peers.insert(host, peer);
         }
@@ -177,7 +177,8 @@ impl Journal {
 
     /// The number of changes that are not verified with a peer.
     pub fn count_unverified(&self, host: HostId) -> u64 {
-        let gaps = self.peers.get(&host).into_iter().flat_map(|it| it.verified.gaps(&self.numbers));
+        let gaps =
+            self.peers.get(&host).into_iter().flat_map(|peer| peer.verified.gaps(&self.numbers));
         gaps.map(|gap| gap.end - gap.start).sum()
     }
 
@@ -219,7 +220,7 @@ impl Journal {
         let gaps = self.peers.values().filter_map(|peer| peer.verified.gaps(&self.numbers).next());
         let bounds = gaps.flat_map(|gap| [gap.start, gap.end]);
         let first = self.numbers.start;
-        first..bounds.filter(|it| *it > first).fold(self.numbers.end, u64::min)
+        first..bounds.filter(|bound| *bound > first).fold(self.numbers.end, u64::min)
     }
 
     /// Drops the records below `end`, whose changes are all in `regions`. The peers that have not

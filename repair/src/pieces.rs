@@ -106,7 +106,7 @@ mod tests {
         let pieces = pieces(&row.encode().into(), 200);
         let read = |piece: &Bytes| cells::Row::decode(piece).unwrap();
         let (last, first) = pieces.split_last().unwrap();
-        assert!(first.len() == 2 && first.iter().all(|it| read(it).deletion().is_none()));
+        assert!(first.len() == 2 && first.iter().all(|piece| read(piece).deletion().is_none()));
         assert!(read(last).is_removal());
     }
 

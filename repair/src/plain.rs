@@ -26,15 +26,16 @@ impl<'a> PlainRow<'a> {
     /// Returns the value of a column, unless it is null or expired at `now`.
     #[inline]
     pub fn value(&self, id: u32, now: i64) -> Option<&'a [u8]> {
-        let column = self.columns[self.columns.binary_search_by_key(&id, |it| it.id).ok()?];
+        let column =
+            self.columns[self.columns.binary_search_by_key(&id, |column| column.id).ok()?];
         (!column.expiry.is_over(now)).then_some(column.value)
     }
 
     /// Returns when the marker and all values have expired, apart from the `dropped` columns.
     #[inline]
     pub fn expiry(&self, dropped: &[u32]) -> Expiry {
-        let columns = self.columns.iter().filter(|it| !dropped.contains(&it.id));
-        columns.map(|it| it.expiry).fold(self.marker.unwrap_or(ABSENT), Ord::max)
+        let columns = self.columns.iter().filter(|column| !dropped.contains(&column.id));
+        columns.map(|column| column.expiry).fold(self.marker.unwrap_or(ABSENT), Ord::max)
     }
 
     /// The approximate size that the decoded row would report.
@@ -78,7 +79,7 @@ mod tests {
                 let garbage = Garbage::of_encoded(&row.encode().into());
                 prop_assert_eq!(garbage, Ok(Garbage::of_row(&row)));
                 for id in 0..8 {
-                    let value = row.cell(id, 1).and_then(|it| it.value.as_deref());
+                    let value = row.cell(id, 1).and_then(|cell| cell.value.as_deref());
                     prop_assert_eq!(plain.value(id, 1), value);
                 }
             }

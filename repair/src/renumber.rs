@@ -27,8 +27,8 @@ pub fn renumber(value: &Bytes, new_ids: &BTreeMap<u32, u32>) -> Option<Bytes> {
 fn renumber_siblings(row: &Siblings, new_ids: &BTreeMap<u32, u32>) -> Siblings {
     let version = |version: &Version| {
         let columns = version.columns.iter();
-        let columns =
-            columns.filter_map(|it| Some(VersionColumn { id: *new_ids.get(&it.id)?, ..it }));
+        let columns = columns
+            .filter_map(|column| Some(VersionColumn { id: *new_ids.get(&column.id)?, ..column }));
         Version { columns: columns.collect(), ..version.clone() }
     };
     // An order record names columns by their old ids. Its writes have ended long ago.
@@ -70,7 +70,7 @@ mod tests {
     proptest! {
         #[test]
         fn siblings_are_unchanged_when_their_ids_are_reversed_twice(row in siblings()) {
-            let ids = row.versions().iter().flat_map(|it| &it.columns).map(|column| column.id);
+            let ids = row.versions().iter().flat_map(|version| &version.columns).map(|column| column.id);
             let reverse: BTreeMap<_, _> = ids.flat_map(|id| [(id, !id), (!id, id)]).collect();
             let stored = Bytes::from(row.encode());
             let once = renumber(&stored, &reverse).unwrap();

@@ -174,7 +174,7 @@ impl OldRowsVerdict {
     /// one half may be a data center that has missed the other's `LOCAL_QUORUM` writes.
     pub fn of(replicas: usize, others: &[ReplicaHealth]) -> Self {
         let needed = (replicas / 2 + 1).min(others.len());
-        let count = |health| others.iter().filter(|it| **it == health).count();
+        let count = |health| others.iter().filter(|other| **other == health).count();
         if others.is_empty() {
             Self::Unreplicated
         } else if count(ReplicaHealth::Intact) >= needed {

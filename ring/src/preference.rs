@@ -195,7 +195,7 @@ impl Placement {
         let old = &self.lists[usize::from(old)];
         let new = new.map_or(self.goal_lists(), |at| &self.lists[usize::from(at)]);
         let is_covered_in = |datacenter: Option<&str>| {
-            let is_near = |(_, it): &(HostId, &str)| datacenter.is_none_or(|name| name == *it);
+            let is_near = |(_, own): &(HostId, &str)| datacenter.is_none_or(|name| name == *own);
             let before = old.located(partition).filter(is_near).count();
             let after = new.located(partition).filter(is_near);
             let counted = after.clone().filter(|(host, _)| counts(*host)).count();
@@ -221,7 +221,7 @@ impl Placement {
         local_datacenter: &str,
         stand_ins: &[StandIn],
     ) -> Tally {
-        let counted = stand_ins.iter().filter(|it| !(it.is_remote && level.is_local()));
+        let counted = stand_ins.iter().filter(|stand_in| !(stand_in.is_remote && level.is_local()));
         let mut lists = self.counted(partition).map(|lists| {
             let helping = counted.clone().filter_map(|stand_in| {
                 let mut located = lists.located(partition);
@@ -260,16 +260,21 @@ impl Placement {
         let remote = down.filter(|_| may_cross).map(|absent| (absent, true));
         let mut chosen: Vec<StandIn> = Vec::new();
         for (absent, is_remote) in near.chain(remote) {
-            if chosen.iter().any(|it| it.absent == absent.host) {
+            if chosen.iter().any(|stand_in| stand_in.absent == absent.host) {
                 continue;
             }
-            let is_free =
-                |host| !replicas.contains(&host) && chosen.iter().all(|it| it.host != host);
+            let is_free = |host| {
+                !replicas.contains(&host) && chosen.iter().all(|stand_in| stand_in.host != host)
+            };
             let next = ring.walk_from(partition).find(|node| {
                 let is_eligible = is_remote || node.datacenter == absent.datacenter;
                 is_eligible && is_free(node.host) && is_alive(node.host)
             });
-            chosen.extend(next.map(|it| StandIn { absent: absent.host, host: it.host, is_remote }));
+            chosen.extend(next.map(|node| StandIn {
+                absent: absent.host,
+                host: node.host,
+                is_remote,
+            }));
         }
         chosen
     }

@@ -155,7 +155,9 @@ impl<K: Ord, V> Acceptor<K, V> {
 
     /// Discards the proposals of a term that a quorum has committed.
     pub fn release(&mut self, ballot: Ballot, progress: &Progress) {
-        self.proposals.retain(|it| it.ballot != ballot || !progress.is_finished(it.sequence));
+        self.proposals.retain(|proposal| {
+            proposal.ballot != ballot || !progress.is_finished(proposal.sequence)
+        });
     }
 }
 
@@ -169,7 +171,8 @@ impl<K, V> Proposal<K, V> {
 /// that have promised it. These are the latest proposal of each key, unless it was cancelled.
 pub fn recover<K: Ord + Clone, V>(promises: Vec<Acceptor<K, V>>) -> Vec<Proposal<K, V>> {
     let established = promises.iter().filter_map(|promise| promise.established).max();
-    let mut proposals: Vec<_> = promises.into_iter().flat_map(|it| it.proposals).collect();
+    let mut proposals: Vec<_> =
+        promises.into_iter().flat_map(|promise| promise.proposals).collect();
     proposals.retain(|proposal| Some(proposal.ballot) >= established);
     proposals.sort_by_key(Proposal::rank);
     let mut latest = BTreeMap::new();

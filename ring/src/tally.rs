@@ -153,7 +153,8 @@ impl Tally {
 
     /// The quotas of the list whose numbers are reported.
     fn shown(&self) -> impl Iterator<Item = &Quota> {
-        let lacks = |is_new| self.quotas.iter().any(|it| it.is_new == is_new && !it.is_met());
+        let lacks =
+            |is_new| self.quotas.iter().any(|quota| quota.is_new == is_new && !quota.is_met());
         let is_new = lacks(true) && !lacks(false);
         self.quotas.iter().filter(move |quota| quota.is_new == is_new)
     }

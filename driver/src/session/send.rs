@@ -70,12 +70,14 @@ impl Planned {
         let theirs = &session.theirs;
         let place = place.clone();
         let (page, text) = match self {
-            Self::Text(it) => {
-                (theirs.query_single_page(it.clone(), (), place).await?, &*it.contents)
-            }
-            Self::Prepared(it, values) => {
-                (theirs.execute_single_page(it, values, place).await?, it.get_statement())
-            }
+            Self::Text(statement) => (
+                theirs.query_single_page(statement.clone(), (), place).await?,
+                &*statement.contents,
+            ),
+            Self::Prepared(prepared, values) => (
+                theirs.execute_single_page(prepared, values, place).await?,
+                prepared.get_statement(),
+            ),
         };
         if changes_schema(text) {
             Box::pin(schema_change::finish(theirs, &page.0)).await?;

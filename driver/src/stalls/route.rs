@@ -118,7 +118,7 @@ impl LoadBalancingPolicy for Route {
             && preferred.is_connected()
             // A sloppy read at ONE may have used a data center that this request must not use.
             && (preferred.datacenter == node.datacenter
-                || self.policy.fallback(request, cluster).any(|(it, _)| it.host_id == host))
+                || self.policy.fallback(request, cluster).any(|(node, _)| node.host_id == host))
         {
             node = preferred;
         }

@@ -167,7 +167,8 @@ impl<'s> RangeRef<'s> {
         let statement = statements.cached(text);
         let prepared = statement.prepared(self.table.session).await.map_err(failed)?;
         let request = prepared.bind_raw(values.into_iter().map(Some).collect());
-        let request = request.map_err(|it| failed(ExecuteError::Unsent { why: it.to_string() }))?;
+        let request =
+            request.map_err(|error| failed(ExecuteError::Unsent { why: error.to_string() }))?;
         let request = self.table.level.into_iter().fold(request.idempotent(), Request::at);
         Ok(self.page_rows.into_iter().fold(request, Request::page_rows))
     }
@@ -193,7 +194,8 @@ impl<'s> RangeRef<'s> {
             relations.push(format!("({columns}) {} ({markers})", bound.operator));
             values.extend(prefix);
         }
-        let order = self.order.map(|it| format!(" ORDER BY {} {it}", quote(clustering[0].name())));
+        let order =
+            self.order.map(|order| format!(" ORDER BY {} {order}", quote(clustering[0].name())));
         Ok((format!(" WHERE {}{}", relations.join(" AND "), order.unwrap_or_default()), values))
     }
 }

@@ -138,7 +138,7 @@ impl Rules {
             // The rules have left defaults in `other`. Each side is encoded with those defaults,
             // so only what no rule covers can differ.
             let theirs = layout.encode(&other).map_err(unfit)?;
-            let mine = columns.with_swapped(&mut merged, &mut other, |it| layout.encode(it));
+            let mine = columns.with_swapped(&mut merged, &mut other, |value| layout.encode(value));
             let mine = mine.map_err(unfit)?;
             let pairs = layout.column_names().zip(mine.iter().zip(&theirs));
             differing.extend(pairs.filter(|(_, (a, b))| a != b).map(|(name, _)| name.to_owned()));

@@ -104,7 +104,7 @@ fn named<T: TypedRow>(
 ) -> Result<Vec<ColumnSpec<'static>>, TypeCheckError> {
     let Some(as_bigints) = counters_as_bigints(&columns) else { return matching::<T>(columns) };
     let found = matching::<T>(columns.clone()).or_else(|_| matching::<T>(as_bigints))?;
-    columns.retain(|column| found.iter().any(|it| it.name() == column.name()));
+    columns.retain(|column| found.iter().any(|matched| matched.name() == column.name()));
     Ok(columns)
 }
 

@@ -52,7 +52,7 @@ impl Statements {
             by_text.clear();
         }
         Arc::clone(
-            by_text.entry(text).or_insert_with_key(|it| Arc::new(Statement::new(it.clone()))),
+            by_text.entry(text).or_insert_with_key(|text| Arc::new(Statement::new(text.clone()))),
         )
     }
 

@@ -427,13 +427,14 @@ impl<'a> Decoder<'a> {
                 return Err(DecodeError::Covered);
             }
             // A column is never empty, so it keeps a dead element if it has no live one.
-            let rank =
-                |it: RawCell<'_>, now| (it.value.is_some() && !it.expiry.is_over(now), it.stamp);
+            let rank = |cell: RawCell<'_>, now| {
+                (cell.value.is_some() && !cell.expiry.is_over(now), cell.stamp)
+            };
             let Some(now) = unused_at else {
                 elements.push(element(path, cell));
                 continue;
             };
-            let is_worse = kept.is_some_and(|(_, it)| rank(it, now) >= rank(cell, now));
+            let is_worse = kept.is_some_and(|(_, kept)| rank(kept, now) >= rank(cell, now));
             let skipped = if is_worse { Some((path, cell)) } else { kept.replace((path, cell)) };
             if let Some((path, cell)) = skipped {
                 self.skipped_bytes += CELL_BYTES + path.len() + cell.value.map_or(0, <[u8]>::len);

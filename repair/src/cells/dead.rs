@@ -65,7 +65,10 @@ impl Row {
 
     /// Whether a collection has a removed element.
     pub(crate) fn has_null_element(&self) -> bool {
-        self.columns.values().flat_map(|it| it.elements.values()).any(|cell| cell.value.is_none())
+        self.columns
+            .values()
+            .flat_map(|column| column.elements.values())
+            .any(|cell| cell.value.is_none())
     }
 
     /// Returns the lowest timestamp of the marker, the cells and the resets. A deletion from that
@@ -78,7 +81,7 @@ impl Row {
     /// cells alone are not worth a purge, because the schema bounds their number.
     pub fn null_cells(&self) -> Option<Self> {
         let is_null = |cell: &Cell| cell.value.is_none();
-        let columns = self.columns.iter().filter(|(_, it)| it.all_cells().any(is_null));
+        let columns = self.columns.iter().filter(|(_, column)| column.all_cells().any(is_null));
         let columns = columns.map(|(id, column)| {
             let elements = column.elements.iter().filter(|(_, cell)| is_null(cell));
             let elements = elements.map(|(path, cell)| (path.clone(), cell.clone())).collect();

@@ -120,9 +120,11 @@ fn advanced(
 ) -> Cursor {
     let next = page.entries.iter().find(|entry| !events.contains(&entry.id));
     let number = next.map_or(page.until, |entry| entry.number - 1);
-    let new = page.entries.iter().filter(|it| events.contains(&it.id)).map(|it| it.number);
-    let later: BTreeSet<u64> = cursor.delivered().chain(new).filter(|it| *it > number).collect();
-    let delivered = later.iter().take(delivered_max).map(|it| it - number).collect();
+    let new =
+        page.entries.iter().filter(|entry| events.contains(&entry.id)).map(|entry| entry.number);
+    let later: BTreeSet<u64> =
+        cursor.delivered().chain(new).filter(|ahead| *ahead > number).collect();
+    let delivered = later.iter().take(delivered_max).map(|ahead| ahead - number).collect();
     Cursor::After { number, delivered }
 }
 
@@ -147,13 +149,18 @@ mod tests {
     }
 
     fn read(log: &Log, cursor: &Cursor, entries_max: usize) -> LogPage {
-        let is_needed = |at: u64| at > cursor.number() && !cursor.delivered().any(|it| it == at);
-        let mut rest = log.iter().filter(|(at, _)| is_needed(*at)).map(|it| entry(it.0, it.1));
+        let is_needed =
+            |at: u64| at > cursor.number() && !cursor.delivered().any(|delivered| delivered == at);
+        let mut rest =
+            log.iter().filter(|(at, _)| is_needed(*at)).map(|&(at, write)| entry(at, write));
         let entries: Vec<_> = rest.by_ref().take(entries_max).collect();
         let has_more = rest.next().is_some();
-        let until =
-            if has_more { entries.last().map(|it| it.number) } else { log.last().map(|it| it.0) };
-        let now_us = log.last().map_or(0, |it| it.0) + RECENT_US;
+        let until = if has_more {
+            entries.last().map(|entry| entry.number)
+        } else {
+            log.last().map(|&(at, _)| at)
+        };
+        let now_us = log.last().map_or(0, |&(at, _)| at) + RECENT_US;
         LogPage { entries, until: until.unwrap_or(0), has_more, now_us }
     }
 
@@ -162,8 +169,9 @@ mod tests {
         let (mut position, mut writes) = (ChangePosition::default(), Vec::new());
         for _ in 0..=logs.iter().map(Vec::len).sum() {
             let stores = (0..).map(StoreId).zip(logs);
-            let pages: Vec<_> =
-                stores.map(|(it, log)| (it, read(log, position.cursor(it), entries_max))).collect();
+            let pages: Vec<_> = stores
+                .map(|(store, log)| (store, read(log, position.cursor(store), entries_max)))
+                .collect();
             let page = cut(&mut position, &pages, limit, |_, holders| holders.len() < logs.len());
             assert!(page.events.len() <= limit);
             writes.extend(page.events.iter().map(write_of));
@@ -229,9 +237,9 @@ mod tests {
 
     #[test]
     fn large_events_end_a_page() {
-        let large = |it: u16| LogEntry {
+        let large = |write: u16| LogEntry {
             value: vec![0; EVENT_BYTES_MAX / 2].into(),
-            ..entry(it.into(), it)
+            ..entry(write.into(), write)
         };
         let entries = vec![large(1), large(2), large(3)];
         let pages =
@@ -246,7 +254,7 @@ mod tests {
         let mut page_of = |logs: [Log; 2]| {
             let stores = (0..).map(StoreId).zip(&logs);
             let pages: Vec<_> =
-                stores.map(|(it, log)| (it, read(log, position.cursor(it), 10))).collect();
+                stores.map(|(store, log)| (store, read(log, position.cursor(store), 10))).collect();
             cut(&mut position, &pages, 10, |_, _| true).events.len()
         };
         assert_eq!(page_of([vec![(5, 1)], vec![]]), 1);

@@ -42,7 +42,9 @@ impl KnownHashes {
 
     /// Whether a hash is known.
     pub fn contains(&self, hash: u64) -> bool {
-        self.generations.iter().any(|it| it.find(hash, |known| *known == hash).is_some())
+        self.generations
+            .iter()
+            .any(|generation| generation.find(hash, |known| *known == hash).is_some())
     }
 
     /// Forgets all hashes.

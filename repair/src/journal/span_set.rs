@@ -107,7 +107,10 @@ impl From<&SpanSet> for StoredSpans {
             groups.entry(&spans.0).or_default().push(*table);
         }
         Self(
-            groups.into_iter().map(|(it, tables)| (it.iter().cloned().collect(), tables)).collect(),
+            groups
+                .into_iter()
+                .map(|(ranges, tables)| (ranges.iter().cloned().collect(), tables))
+                .collect(),
         )
     }
 }
@@ -116,7 +119,8 @@ impl From<StoredSpans> for SpanSet {
     fn from(stored: StoredSpans) -> Self {
         let mut set = Self::default();
         for (ranges, tables) in stored.0 {
-            let ranges: RangeSet<_> = ranges.into_iter().filter(|it| !it.is_empty()).collect();
+            let ranges: RangeSet<_> =
+                ranges.into_iter().filter(|range| !range.is_empty()).collect();
             set.0.extend(tables.into_iter().map(|table| (table, TableSpans(ranges.clone()))));
         }
         set

@@ -74,7 +74,7 @@ impl Model {
     /// Verifies the trusted keys of the next batch, and skips the others.
     fn begin_batch(&mut self, records_max: u64) {
         let batch = self.journal.next_batch(PEER, self.journal.end());
-        self.batch = batch.map(|it| it.start..it.end.min(it.start + records_max));
+        self.batch = batch.map(|batch| batch.start..batch.end.min(batch.start + records_max));
         let changes = self.read(self.batch.as_ref().unwrap_or(&(0..0)));
         let trusted = changes.rows().filter(|(_, key)| self.journal.trusts(PEER, key));
         self.theirs.extend(trusted.map(|(number, _)| number));
@@ -189,7 +189,7 @@ fn an_overflow_withdraws_the_trust_only_around_the_dropped_changes() {
     assert!(journal.trust(other, STORE, &all, journal.end()));
     journal.extend_to(4);
     journal.drop_oldest(journal.oldest().end, &[span(1)]);
-    assert_eq!([PEER, other].map(|it| journal.untrusted(it, &all)), [vec![span(1)], vec![]]);
+    assert_eq!([PEER, other].map(|peer| journal.untrusted(peer, &all)), [vec![span(1)], vec![]]);
     assert!(!journal.trust(PEER, STORE, &all, early), "the changes since then are lost");
     assert!(journal.trust(PEER, StoreId(3), &[span(0)], journal.end()));
     assert_eq!(journal.untrusted(PEER, &all), [key(1)..key(4)], "a new store inherits nothing");

@@ -68,7 +68,8 @@ impl PieceTree {
         let width = 1 << self.height.checked_sub(parents.height)?;
         let are_valid = parents.indexes.is_sorted_by(|one, next| one < next)
             && parents.indexes.iter().all(|index| *index < width);
-        are_valid.then(|| parents.children().map(|it| self.tree.node(height, it)).collect())?
+        are_valid
+            .then(|| parents.children().map(|child| self.tree.node(height, child)).collect())?
     }
 
     /// Returns the children of `parents` that differ from `theirs`, which is the result of

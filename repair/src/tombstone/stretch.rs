@@ -137,7 +137,7 @@ impl PurgeConfirmation {
     pub fn contains(&self, digest: Digest) -> bool {
         let (digests, _) = self.digests.as_chunks::<DIGEST_LEN>();
         let wanted = u128::from_be_bytes(*digest.as_bytes());
-        digests.binary_search_by_key(&wanted, |it| u128::from_be_bytes(*it)).is_ok()
+        digests.binary_search_by_key(&wanted, |listed| u128::from_be_bytes(*listed)).is_ok()
     }
 
     /// Whether a second confirmation at `now` allows the purge. `age` is in microseconds.
@@ -164,7 +164,10 @@ mod tests {
             assert_eq!((&key[..], &record[..]), (&b"a"[..], &golden[..]));
             let read = PurgeConfirmation::decode(&key, &record).unwrap();
             assert_eq!((read.since, &read.last), (0x0102, &rows[rows.len() - 1].0));
-            assert!(rows.iter().all(|it| read.contains(it.1)) && !read.contains(row("a", 6).1));
+            assert!(
+                rows.iter().all(|&(_, digest)| read.contains(digest))
+                    && !read.contains(row("a", 6).1)
+            );
             for len in 0..record.len() {
                 assert_eq!(PurgeConfirmation::decode(&key, &record.slice(..len)), None);
             }

@@ -41,17 +41,18 @@ impl Replaceable {
     ) -> Result<Vec<&'a Version>, StampError> {
         let vector = match self {
             Self::Covered(vector) => vector,
-            Self::Unknown if replaced.iter().any(|it| is_contested(it)) => {
+            Self::Unknown if replaced.iter().any(|version| is_contested(version)) => {
                 return Err(StampError::Contested);
             }
             Self::Unknown | Self::All => return Ok(Vec::new()),
         };
-        let mut kept: Vec<_> =
-            replaced.extract_if(.., |it| !vector.covers(it.dot) && is_contested(it)).collect();
-        kept.sort_unstable_by_key(|it| Reverse((it.write_time, it.dot)));
+        let mut kept: Vec<_> = replaced
+            .extract_if(.., |version| !vector.covers(version.dot) && is_contested(version))
+            .collect();
+        kept.sort_unstable_by_key(|version| Reverse((version.write_time, version.dot)));
         let mut counts = BTreeMap::<_, usize>::new();
         replaced.extend(kept.extract_if(.., |&mut version| {
-            let count = counts.entry(version.cell().and_then(|it| it.place())).or_default();
+            let count = counts.entry(version.cell().and_then(|cell| cell.place())).or_default();
             *count += 1;
             *count > KEPT_MAX
         }));

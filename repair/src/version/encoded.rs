@@ -33,7 +33,8 @@ impl EncodedRow {
     /// As [`Siblings::decode`].
     pub fn check(bytes: Bytes) -> Result<Self, DecodeError> {
         let walked = VersionCursor::new(unseal(&bytes)?).and_then(|mut cursor| {
-            let expiry = cursor.try_fold(None, |all, it| earliest_expiry(all, &it)).ok()?;
+            let expiry =
+                cursor.try_fold(None, |all, version| earliest_expiry(all, &version)).ok()?;
             cursor.is_complete().then(|| garbage_of(cursor.vector(), expiry))
         });
         let garbage = match walked {
@@ -74,7 +75,7 @@ impl<'a> VersionCursor<'a> {
     #[inline]
     pub(super) fn new(content: &'a [u8]) -> Option<Self> {
         let mut reader = Reader::new(content);
-        let header = reader.header().ok().filter(|it| it.removed_at >= 0)?;
+        let header = reader.header().ok().filter(|header| header.removed_at >= 0)?;
         Some(Self { reader, header, last: None, covered: 0 })
     }
 
@@ -138,7 +139,7 @@ pub(super) fn earliest_expiry(
 ) -> Result<Option<Expiry>, DecodeError> {
     let mut note = |expiry: Expiry| {
         if !expiry.is_over(i64::MIN) {
-            earliest = Some(earliest.map_or(expiry, |it| it.min(expiry)));
+            earliest = Some(earliest.map_or(expiry, |earliest| earliest.min(expiry)));
         }
     };
     version.marker.into_iter().for_each(&mut note);

@@ -99,7 +99,7 @@ impl Siblings {
             None if version.is_cell() => None,
             None => version.marker,
         };
-        if !self.versions().iter().any(|it| matches!(expiring(it), Some(Expiry::At(_)))) {
+        if !self.versions().iter().any(|version| matches!(expiring(version), Some(Expiry::At(_)))) {
             return Vec::new();
         }
         // The row markers share the place `None`.
@@ -141,7 +141,8 @@ impl Siblings {
                 Some(path) => shown.element(column, path, now).map(|(_, winner)| winner),
                 None => shown.cell(column, now),
             };
-            if !cell.expiry.is_over(now) && winner.and_then(|it| it.value.as_deref()) != Some(value)
+            if !cell.expiry.is_over(now)
+                && winner.and_then(|winner| winner.value.as_deref()) != Some(value)
             {
                 let stamp = self.stamp_of(version);
                 let write = hidden.entry((column, Reverse(stamp)));

@@ -28,7 +28,7 @@ pub(super) fn list_stamp(
     write_time_us: i64,
 ) -> WriteStamp {
     let latest_us = write_time_us.saturating_add(AHEAD_US_MAX);
-    let mut timestamp = origin.map_or(write_time_us, |it| it.timestamp_us.min(latest_us));
+    let mut timestamp = origin.map_or(write_time_us, |origin| origin.timestamp_us.min(latest_us));
     for (version, cell) in row.cells().filter(|(_, cell)| cell.column == column) {
         let CellContent::Element { path, .. } = cell.content else { continue };
         let Some(taken) = list_time(path) else { continue };
@@ -41,8 +41,8 @@ pub(super) fn list_stamp(
     let store = actor.store.0.to_be_bytes();
     let halves = store.as_chunks().0.iter().map(|half| u64::from_be_bytes(*half));
     let of_actor = halves.fold(actor.epoch, |all, half| all ^ half);
-    let operation = origin.map_or(of_actor, |it| {
-        it.timestamp_us.cast_unsigned() << ACTOR_BITS | of_actor & ((1 << ACTOR_BITS) - 1)
+    let operation = origin.map_or(of_actor, |origin| {
+        origin.timestamp_us.cast_unsigned() << ACTOR_BITS | of_actor & ((1 << ACTOR_BITS) - 1)
     });
     WriteStamp { timestamp, operation }
 }
@@ -50,7 +50,8 @@ pub(super) fn list_stamp(
 /// Whether the list element at `path` may decide where `write` places its elements.
 pub(super) fn may_place(path: &[u8], write: &Write) -> bool {
     let origin = write.change.as_cells().and_then(|cells| cells.origin);
-    let earliest = origin.map_or(write.write_time, |it| it.timestamp_us.min(write.write_time));
+    let earliest =
+        origin.map_or(write.write_time, |origin| origin.timestamp_us.min(write.write_time));
     list_time(path).is_some_and(|taken| taken >= earliest)
 }
 

@@ -127,7 +127,7 @@ impl Scope {
         let meets = |one: &Self, other: &Self| {
             let has = |entry| other.entries.binary_search(&entry).is_ok();
             one.row == RowEdit::Delete
-                || one.entries.iter().any(|it| has(*it) || has((it.0, WHOLE)))
+                || one.entries.iter().any(|entry| has(*entry) || has((entry.0, WHOLE)))
         };
         meets(self, other) || meets(other, self)
     }
@@ -226,40 +226,43 @@ impl<'a> Record<'a> {
 impl<'a> Records<'a> {
     pub(super) fn of(versions: &'a [Version]) -> Self {
         let mut records: SmallVec<_> = versions.iter().filter_map(Record::of).collect();
-        records.sort_unstable_by_key(|it: &Record<'_>| it.version.statement());
+        records.sort_unstable_by_key(|record: &Record<'_>| record.version.statement());
         Self(records)
     }
 
     /// Returns the origin of the statement that wrote `version`, if its record is still there.
     pub(super) fn origin_of(&self, version: &Version) -> Option<&Origin> {
-        let at = self.0.binary_search_by_key(&version.statement(), |it| it.version.statement());
+        let at =
+            self.0.binary_search_by_key(&version.statement(), |record| record.version.statement());
         Some(&self.0[at.ok()?].origin)
     }
 
     /// Returns the places of the statements that overtake `origin`.
     pub(super) fn after(&self, origin: &Origin) -> LastWrites {
-        LastWrites::of(self.0.iter().filter(|it| it.origin.overtakes(origin)))
+        LastWrites::of(self.0.iter().filter(|record| record.origin.overtakes(origin)))
     }
 
     /// Returns the places of the statements that contest `origin`.
     pub(super) fn contested(&self, origin: &Origin) -> ContestedPlaces {
-        let rivals = self.0.iter().filter(|it| origin.contests(&it.origin));
-        ContestedPlaces(rivals.flat_map(|it| it.scope.places()).collect())
+        let rivals = self.0.iter().filter(|record| origin.contests(&record.origin));
+        ContestedPlaces(rivals.flat_map(|rival| rival.scope.places()).collect())
     }
 
     /// Returns the warnings about the order of a statement and those in the same places.
     pub(super) fn warnings(&self, origin: &Origin, scope: &Scope) -> WriteWarnings {
-        let warning = |it: &Record<'_>| {
-            let warning = origin.warning_after(&it.origin)?;
-            scope.overlaps(&it.scope).then_some(warning)
+        let warning = |record: &Record<'_>| {
+            let warning = origin.warning_after(&record.origin)?;
+            scope.overlaps(&record.scope).then_some(warning)
         };
         self.0.iter().filter_map(warning).collect()
     }
 
     /// Whether a null from `origin` would hide elements of a statement that overtakes it.
     pub(super) fn hides_later(&self, origin: &Origin, column: u32, write_time: i64) -> bool {
-        self.0.iter().any(|it| {
-            it.version.write_time <= write_time && it.origin.overtakes(origin) && it.touches(column)
+        self.0.iter().any(|record| {
+            record.version.write_time <= write_time
+                && record.origin.overtakes(origin)
+                && record.touches(column)
         })
     }
 
@@ -276,8 +279,8 @@ impl<'a> Records<'a> {
             })
         };
         let newest_first = self.0.iter().rev();
-        let useful =
-            newest_first.filter(move |it| it.origin.is_recent_at(now_us) && !is_replaced(it));
+        let useful = newest_first
+            .filter(move |record| record.origin.is_recent_at(now_us) && !is_replaced(record));
         let mut of_batch = 0;
         let useful = useful.filter(move |record| {
             let is_of_batch = statement.is_some_and(|(origin, _)| *origin == record.origin);
@@ -298,8 +301,8 @@ impl LastWrites {
         for Record { origin, scope, .. } in records {
             for entry in scope.places() {
                 let known = last.entry((origin.client, entry)).or_default();
-                if !known.iter().any(|it| it == origin || it.overtakes(origin)) {
-                    known.retain(|it| !origin.overtakes(it));
+                if !known.iter().any(|other| other == origin || other.overtakes(origin)) {
+                    known.retain(|other| !origin.overtakes(other));
                     known.push(*origin);
                 }
             }
@@ -311,7 +314,11 @@ impl LastWrites {
     /// stands for the row marker.
     pub(super) fn cover(&self, origin: &Origin, cell: Option<(u32, CellContent<'_>)>) -> bool {
         let has = |entry| {
-            self.0.get(&(origin.client, entry)).into_iter().flatten().any(|it| it.overtakes(origin))
+            self.0
+                .get(&(origin.client, entry))
+                .into_iter()
+                .flatten()
+                .any(|other| other.overtakes(origin))
         };
         !self.0.is_empty() && has_place(cell, has)
     }

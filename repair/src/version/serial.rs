@@ -71,7 +71,10 @@ pub fn rename_legacy_serial(stored: Bytes, source: Actor) -> Result<Bytes, Decod
     let actor = Actor { epoch: !source.epoch, ..source };
     let rename =
         |dot: Dot| if dot.actor == Actor::LEGACY_SERIAL { Dot { actor, ..dot } } else { dot };
-    let versions = row.versions().iter().map(|it| Version { dot: rename(it.dot), ..it.clone() });
+    let versions = row
+        .versions()
+        .iter()
+        .map(|version| Version { dot: rename(version.dot), ..version.clone() });
     let mut versions: Vec<_> = versions.collect();
     versions.sort_unstable();
     // A version that has come back from another table is there under both actors.

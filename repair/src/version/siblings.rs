@@ -182,7 +182,9 @@ impl Siblings {
 
     /// Returns when each marker and each column expires.
     pub(crate) fn expiries(&self) -> impl Iterator<Item = Expiry> {
-        self.versions.iter().flat_map(|it| it.columns.iter().map(|it| it.expiry).chain(it.marker))
+        self.versions.iter().flat_map(|version| {
+            version.columns.iter().map(|column| column.expiry).chain(version.marker)
+        })
     }
 
     /// Removes the versions that have expired entirely at `now`, and the cells of the `dropped`
@@ -197,7 +199,7 @@ impl Siblings {
             expired.map(|(_, version)| version.dot).collect::<BTreeSet<_>>()
         });
         let expired = self.versions.extract_if(.., |version| {
-            let may_go = of_cells.as_ref().is_none_or(|it| it.contains(&version.dot));
+            let may_go = of_cells.as_ref().is_none_or(|dots| dots.contains(&version.dot));
             (may_go && !version.is_living(now))
                 || version.cell().is_some_and(|cell| dropped.contains(&cell.column))
         });
@@ -223,7 +225,7 @@ impl Siblings {
             actors.partition(|versions| versions.iter().any(Version::is_reset));
         let together = with_resets.len();
         for (number, versions) in with_resets.into_iter().chain(others).enumerate() {
-            let len: usize = versions.iter().map(|it| it.columns.as_bytes().len()).sum();
+            let len: usize = versions.iter().map(|version| version.columns.as_bytes().len()).sum();
             if number >= together && bytes > 0 && bytes + len > bytes_max {
                 parts.push(Self::default());
                 bytes = 0;

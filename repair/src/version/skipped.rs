@@ -91,13 +91,14 @@ impl<'a> Skipped<'a> {
 
     /// Encodes the whole row, given what has become of its decoded part.
     pub fn encode(&self, row: &Siblings) -> Vec<u8> {
-        let added: usize = row.versions().iter().map(|it| 48 + it.columns.as_bytes().len()).sum();
+        let added: usize =
+            row.versions().iter().map(|version| 48 + version.columns.as_bytes().len()).sum();
         let mut bytes =
             Vec::with_capacity(24 + self.content.len() + 32 * row.vector().len() + added);
         put_header(&mut bytes, row, row.versions().len() + self.count);
         let mut versions = row.versions().iter().peekable();
         for (first, place) in &self.runs {
-            while let Some(version) = versions.next_if(|it| it.dot < *first) {
+            while let Some(version) = versions.next_if(|version| version.dot < *first) {
                 put_version(&mut bytes, version, row.vector());
             }
             self.put_run(&mut bytes, *first, &self.content[place.clone()], row.vector());
@@ -109,7 +110,7 @@ impl<'a> Skipped<'a> {
 
     /// Returns the garbage of the whole row.
     pub fn garbage(&self, row: &Siblings) -> Option<Garbage> {
-        let own = row.expiries().filter(|it| !it.is_over(i64::MIN));
+        let own = row.expiries().filter(|expiry| !expiry.is_over(i64::MIN));
         garbage_of(row.vector(), own.chain(self.expiry).min())
     }
 
@@ -126,7 +127,7 @@ impl<'a> Skipped<'a> {
         let count = cursor.left().saturating_add(cells.edits.len() + 1);
         if count > CELLS_MAX
             || stored.len() + cells.bytes() + count * CELL_BYTES_MAX > write.limits.bytes_max
-            || cells.found.as_ref().is_some_and(|it| !cursor.vector().includes(it.vector()))
+            || cells.found.as_ref().is_some_and(|found| !cursor.vector().includes(found.vector()))
         {
             return None;
         }
@@ -143,8 +144,8 @@ impl<'a> Skipped<'a> {
                 return false;
             }
             let Ok(column) = Reader::new(version.columns).column() else { return false };
-            let rest = &reaches[reaches.partition_point(|it| it.0 < column.id)..];
-            let widest = rest.first().filter(|it| it.0 == column.id).map(|it| &it.1);
+            let rest = &reaches[reaches.partition_point(|&(id, _)| id < column.id)..];
+            let widest = rest.first().filter(|(id, _)| *id == column.id).map(|(_, reach)| reach);
             match (cell::decode(column.value), widest) {
                 (None | Some(CellContent::Shard { .. } | CellContent::Reset { .. }), _)
                 | (_, Some(Reach::Column)) => false,
@@ -172,7 +173,7 @@ impl<'a> Skipped<'a> {
         let mut next = own.next();
         let mut others = Vec::new();
         let (theirs, skipped) = Self::split(bytes, cursor, |version| {
-            while let Some(earlier) = next.take_if(|it| it.dot < version.dot) {
+            while let Some(earlier) = next.take_if(|own| own.dot < version.dot) {
                 others.push(earlier.decode(stored));
                 next = own.next();
             }
@@ -182,7 +183,7 @@ impl<'a> Skipped<'a> {
             }
             is_common
         })?;
-        others.extend(next.into_iter().chain(&mut own).map(|it| it.decode(stored)));
+        others.extend(next.into_iter().chain(&mut own).map(|version| version.decode(stored)));
         let own = own.into_row(others.into_iter().collect::<Result<_, _>>().ok()?)?;
         Some((Some(own), theirs, skipped))
     }

@@ -81,10 +81,12 @@ pub(super) fn stamp_cells<E: EpochSource, R: ActorRule>(
     minter: &mut Minter<E, R>,
 ) -> Result<Stamped, StampError> {
     // Usually the other replicas have seen nothing that this one lacks.
-    let is_new = |found: &&Siblings| !local.is_some_and(|it| it.vector().includes(found.vector()));
-    let merged = cells.found.as_ref().filter(is_new).map(|it| apply(local, it, false, minter));
+    let is_new =
+        |found: &&Siblings| !local.is_some_and(|local| local.vector().includes(found.vector()));
+    let merged =
+        cells.found.as_ref().filter(is_new).map(|found| apply(local, found, false, minter));
     let unwritten = Siblings::default();
-    let before = merged.as_ref().map(|it| &it.row).or(local).unwrap_or(&unwritten);
+    let before = merged.as_ref().map(|merged| &merged.row).or(local).unwrap_or(&unwritten);
     if !before.vector().includes(&write.context) {
         return Err(StampError::MissingHistory);
     }
@@ -92,11 +94,12 @@ pub(super) fn stamp_cells<E: EpochSource, R: ActorRule>(
     let data = before.versions().iter().filter(|version| !version.is_order_record());
     let (mut replaced, mut kept): (Vec<_>, Vec<_>) =
         data.partition(|version| statement.replaces(version) && !statement.spares(version));
-    let contested = cells.replaceable.take_kept(&mut replaced, |it| statement.contests(it))?;
+    let contested =
+        cells.replaceable.take_kept(&mut replaced, |version| statement.contests(version))?;
     statement.hide(&contested);
     // An earlier statement of the client may still arrive, so even this one needs its record.
     if replaced.is_empty() && !statement.adds() && cells.origin.is_none() {
-        let changed = merged.as_ref().is_some_and(|it| it.changed);
+        let changed = merged.as_ref().is_some_and(|merged| merged.changed);
         return Ok(Stamped { changed, ..Stamped::unchanged(before.clone()) });
     }
     statement.check_hidden(&kept)?;
@@ -120,7 +123,8 @@ pub(super) fn stamp_cells<E: EpochSource, R: ActorRule>(
     if let Some((origin, scope)) = &ordered {
         new.push((CELL_MARKER, scope.record(origin, time)));
         warnings.insert(statement.records.warnings(origin, scope));
-        let mut others = contested.iter().filter_map(|it| statement.records.origin_of(it));
+        let mut others =
+            contested.iter().filter_map(|version| statement.records.origin_of(version));
         if others.any(|other| origin.has_later_timestamp(other)) {
             warnings.insert(WriteWarning::ClockBehind);
         }
@@ -128,7 +132,9 @@ pub(super) fn stamp_cells<E: EpochSource, R: ActorRule>(
     // A sweep leaves the cells of its own batch, which still need their records.
     let ordered = if statement.is_sweep() { None } else { ordered };
     let now_us = cells.origin.map_or(write.now, |origin| origin.arrived_us);
-    kept.extend(statement.records.kept(ordered.as_ref().map(|(it, scope)| (*it, scope)), now_us));
+    kept.extend(
+        statement.records.kept(ordered.as_ref().map(|(origin, scope)| (*origin, scope)), now_us),
+    );
     let mut versions = Vec::with_capacity(kept.len() + new.len());
     versions.extend(kept.into_iter().cloned());
     for (number, (marker, columns)) in new.into_iter().enumerate() {
@@ -152,14 +158,16 @@ impl Write {
     /// Whether the write would replace a [contested](super::Replaceable) cell of `row` that no quorum
     /// is known to have. The context of a range delete comes from a read that has repaired a quorum.
     pub fn is_contested_in(&self, row: &Siblings) -> bool {
-        let has_rival = |it: Origin| !Records::of(row.versions()).contested(&it).is_empty();
-        let cells =
-            self.change.as_cells().filter(|it| !it.has_context && it.origin.is_some_and(has_rival));
+        let has_rival = |origin: Origin| !Records::of(row.versions()).contested(&origin).is_empty();
+        let cells = self
+            .change
+            .as_cells()
+            .filter(|cells| !cells.has_context && cells.origin.is_some_and(has_rival));
         let Some(Ok(statement)) = cells.map(|cells| Statement::new(row, self, cells, None)) else {
             return false;
         };
-        let mut contested = row.versions().iter().filter(|it| statement.contests(it));
-        contested.any(|it| statement.replaces(it) && !statement.spares(it))
+        let mut contested = row.versions().iter().filter(|version| statement.contests(version));
+        contested.any(|version| statement.replaces(version) && !statement.spares(version))
     }
 }
 
@@ -183,11 +191,13 @@ impl<'a> Statement<'a> {
         }
         let mut counters = Counters::default();
         if cells.has_counters {
-            row.cells().for_each(|(version, it)| counters.add(version, it.column, it.content));
+            row.cells()
+                .for_each(|(version, cell)| counters.add(version, cell.column, cell.content));
         }
         let records = Records::of(row.versions());
-        let later = cells.origin.as_ref().map(|it| records.after(it)).unwrap_or_default();
-        let contested = cells.origin.as_ref().map(|it| records.contested(it)).unwrap_or_default();
+        let later = cells.origin.as_ref().map(|origin| records.after(origin)).unwrap_or_default();
+        let contested =
+            cells.origin.as_ref().map(|origin| records.contested(origin)).unwrap_or_default();
         Ok(Self { row, records, later, contested, write, cells, own, effects, counters })
     }
 
@@ -196,9 +206,9 @@ impl<'a> Statement<'a> {
         if self.cells.row == RowEdit::Delete {
             return scope;
         }
-        for it in &self.effects {
-            let paths = it.elements.keys().map(AsRef::as_ref);
-            scope.add(it.column, it.is_cleared, !it.pushed.is_empty(), paths);
+        for effect in &self.effects {
+            let paths = effect.elements.keys().map(AsRef::as_ref);
+            scope.add(effect.column, effect.is_cleared, !effect.pushed.is_empty(), paths);
         }
         scope
     }
@@ -216,7 +226,7 @@ impl<'a> Statement<'a> {
             return false;
         }
         let cell = version.cell();
-        let is_edited = |column| self.effect(column).is_some_and(|it| it.edits_list);
+        let is_edited = |column| self.effect(column).is_some_and(|effect| effect.edits_list);
         cell.map_or(!version.is_cell(), |cell| cell.place().is_some() && !is_edited(cell.column))
             && match self.origins(version) {
                 Some((own, other)) if own.contests(other) => true,
@@ -229,7 +239,8 @@ impl<'a> Statement<'a> {
     fn hide(&mut self, kept: &[&Version]) {
         for cell in kept.iter().filter_map(|version| version.cell()) {
             let at = self.effects.binary_search_by_key(&cell.column, |effect| effect.column);
-            if let Some(effect) = at.ok().map(|at| &mut self.effects[at]).filter(|it| it.is_cleared)
+            if let Some(effect) =
+                at.ok().map(|at| &mut self.effects[at]).filter(|effect| effect.is_cleared)
             {
                 effect.cell.get_or_insert(CellContent::Null);
             }
@@ -356,7 +367,7 @@ impl<'a> Statement<'a> {
         }
         let mut add = |column, content: CellContent<'_>| {
             let hides_later = content == CellContent::Null
-                && origin.is_some_and(|it| self.records.hides_later(it, column, time));
+                && origin.is_some_and(|origin| self.records.hides_later(origin, column, time));
             if !hides_later && !self.is_overtaken(Some((column, content))) {
                 new.push((CELL_MARKER, MergeCell { column, expiry, content }.encode()));
             }
@@ -499,19 +510,22 @@ fn check_size(
     let expired = || kept.iter().filter(|version| version.cell().is_some_and(is_expired));
     let cells = kept.len() + new.len();
     if cells > CELLS_MAX && cells > before.versions().len() {
-        let of_counters = kept.iter().filter(|it| it.cell().is_some_and(|it| it.place().is_none()));
+        let of_counters =
+            kept.iter().filter(|version| version.cell().is_some_and(|cell| cell.place().is_none()));
         let cells = cells - of_counters.count() - expired().count().min(CELLS_MAX);
         if cells > CELLS_MAX {
             return Err(StampError::TooManyCells { cells });
         }
     }
     let bytes_max = write.limits.bytes_max;
-    let after = kept.iter().map(|it| &it.columns).chain(new.iter().map(|(_, columns)| columns));
+    let after =
+        kept.iter().map(|version| &version.columns).chain(new.iter().map(|(_, columns)| columns));
     let bytes: usize = after.map(size).sum();
     if bytes > bytes_max
         && bytes > before.versions().iter().map(|version| size(&version.columns)).sum()
     {
-        let bytes = bytes - expired().map(|it| size(&it.columns)).sum::<usize>().min(bytes_max);
+        let bytes =
+            bytes - expired().map(|version| size(&version.columns)).sum::<usize>().min(bytes_max);
         if bytes > bytes_max {
             return Err(StampError::TooLong { bytes });
         }

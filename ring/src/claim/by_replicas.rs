@@ -65,7 +65,8 @@ pub fn claim_replicas(
         let nodes: Vec<Node> = staying.iter().map(|&node| members[node].clone()).collect();
         return claim_by_weight(&nodes, weight, change.current, factor);
     }
-    let indexes: BTreeMap<HostId, usize> = members.iter().map(|it| it.host).zip(0..).collect();
+    let indexes: BTreeMap<HostId, usize> =
+        members.iter().map(|member| member.host).zip(0..).collect();
     let indexed = |owners: &[Option<HostId>]| -> Vec<Option<usize>> {
         owners.iter().map(|host| indexes.get(host.as_ref()?).copied()).collect()
     };
@@ -115,9 +116,10 @@ fn deal(
         *owner = Some(node);
         owned[node] += 1;
         set = rule.set_before(*owner, &set);
-        let order = |it: &usize| (owned[*it] * weights[node]).cmp(&(owned[node] * weights[*it]));
-        let first = queue.partition_point(|it| order(it).is_lt());
-        let ties = queue.partition_point(|it| order(it).is_le()) - first;
+        let order =
+            |other: &usize| (owned[*other] * weights[node]).cmp(&(owned[node] * weights[*other]));
+        let first = queue.partition_point(|other| order(other).is_lt());
+        let ties = queue.partition_point(|other| order(other).is_le()) - first;
         // Each round has another order. If a node always had the same neighbours, their racks could
         // never take its partitions.
         let hash = (partition.wrapping_mul(partition).wrapping_mul(0x9e37_79b9) >> 16) & 0xffff;
@@ -134,9 +136,9 @@ fn give_first_partitions(racks: &[usize], staying: &[usize], owners: &mut [Optio
         if owned[node] > 0 {
             continue;
         }
-        let spare = owners.iter_mut().filter(|owner| owner.is_none_or(|it| owned[it] > 1));
+        let spare = owners.iter_mut().filter(|owner| owner.is_none_or(|owner| owned[owner] > 1));
         let best = spare.max_by_key(|owner| {
-            owner.map_or((true, usize::MAX), |it| (racks[it] == racks[node], owned[it]))
+            owner.map_or((true, usize::MAX), |owner| (racks[owner] == racks[node], owned[owner]))
         });
         if let Some(giver) = best.expect("there are more partitions than nodes").replace(node) {
             owned[giver] -= 1;
@@ -157,7 +159,7 @@ fn freedom(
     let is_changed: Vec<bool> = (0..weights.len())
         .map(|node| changed == Some(node) || owned[node] == 0 || weights[node] == 0)
         .collect();
-    let may_grow = (0..weights.len()).map(|it| is_changed[it] || promised[it] > owned[it]);
+    let may_grow = (0..weights.len()).map(|node| is_changed[node] || promised[node] > owned[node]);
     // A decommission without rebalancing passes each partition to the next owner.
     let is_vacant: Vec<bool> = (0..current.len())
         .map(|at| current[at].is_none() || current[at] == current[(at + 1) % current.len()])

@@ -149,7 +149,7 @@ impl<'a> Descent<'a> {
     fn allowed_moves(&self) -> Vec<(usize, usize)> {
         let Freedom { is_changed, is_open, .. } = self.freedom;
         let takers: Vec<usize> =
-            self.staying.iter().copied().filter(|&it| is_changed[it]).collect();
+            self.staying.iter().copied().filter(|&node| is_changed[node]).collect();
         let mut moves = Vec::new();
         for (partition, old_owner) in self.old_owners.iter().enumerate() {
             if is_open[partition] {
@@ -275,7 +275,7 @@ fn scattered(count: usize) -> impl Iterator<Item = usize> {
         }
         pair.0 > 1
     };
-    let stride = (count * 618 / 1_000..count).find(|it| !shares_divisor(*it)).unwrap_or(1);
+    let stride = (count * 618 / 1_000..count).find(|stride| !shares_divisor(*stride)).unwrap_or(1);
     std::iter::successors(Some(0), move |index| (index + stride).checked_rem(count))
 }
 

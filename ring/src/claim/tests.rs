@@ -205,7 +205,7 @@ fn heavier_nodes_own_more_as_far_as_replica_spread_allows() {
         }
         nodes
             .iter()
-            .map(|it| owners.iter().filter(|owner| **owner == it.host).count())
+            .map(|member| owners.iter().filter(|owner| **owner == member.host).count())
             .collect::<Vec<_>>()
     };
     assert_eq!(owned([100; 4], 3), [64, 64, 64, 64]);

@@ -119,11 +119,13 @@ fn lowering_the_replication_factor_needs_a_majority_of_the_remaining_replicas() 
     let ring = ring(&[(1, 1); 4], &[0, 1, 2, 0, 1, 2]);
     let lists = |factor| Arc::new(ReplicaLists::new(&ring, simple(factor)));
     let is_covered = |from, to, by: &[usize]| {
-        let partitions =
-            ring.partitions().iter().map(|it| (it, ActiveLists { old: 0, new: Some(1) }));
+        let partitions = ring
+            .partitions()
+            .iter()
+            .map(|partition| (partition, ActiveLists { old: 0, new: Some(1) }));
         let placement = Placement::of_moving(vec![lists(from), lists(to)], partitions);
         let first = ring.partitions().iter().next().unwrap();
-        placement.is_covered(first, |it| by.iter().any(|node| host(*node) == it))
+        placement.is_covered(first, |replica| by.iter().any(|node| host(*node) == replica))
     };
     assert!(is_covered(2, 3, &[]) && is_covered(3, 3, &[]), "no fewer than before");
     assert!(!is_covered(3, 2, &[0]) && is_covered(3, 2, &[0, 1]));

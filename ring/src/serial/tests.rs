@@ -194,7 +194,10 @@ fn a_release_keeps_open_proposals_and_those_of_other_terms() {
     }
     progress.finish(1);
     acceptor.release(ballot(2), &progress);
-    assert_eq!(acceptor.proposals().iter().map(|it| it.key).collect::<Vec<_>>(), [9, 0, 2]);
+    assert_eq!(
+        acceptor.proposals().iter().map(|proposal| proposal.key).collect::<Vec<_>>(),
+        [9, 0, 2]
+    );
     assert_eq!(acceptor.prepare(ballot(2)), Err(Rejected(ballot(2))));
 }
 

@@ -128,7 +128,9 @@ async fn fetch_rows<'s, T>(
         }
     }
     let mut values = decode(reader, &result, rows)?.into_iter();
-    for siblings in keys.chunk_by(|a, b| a.cells() == b.cells()).filter(|it| !it[0].has_null()) {
+    for siblings in
+        keys.chunk_by(|a, b| a.cells() == b.cells()).filter(|group| !group[0].has_null())
+    {
         let versions = values.by_ref().take(siblings.len()).collect();
         items.push(Latest::Row { key: siblings[0].clone(), versions });
     }

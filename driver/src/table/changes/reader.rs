@@ -78,7 +78,7 @@ enum QueryKind {
 impl<'s> Reader<'s> {
     fn new(options: ChangesRef<'s>, statements: Arc<Statements>) -> Arc<Self> {
         let key_names =
-            Mutex::new(statements.shape.key.iter().map(|it| quote(it.name())).collect());
+            Mutex::new(statements.shape.key.iter().map(|column| quote(column.name())).collect());
         Arc::new(Self { options, statements, key_names, warned: Mutex::default() })
     }
 

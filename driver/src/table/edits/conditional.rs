@@ -101,7 +101,9 @@ impl RowEditor<'_> {
             self.check_unexpired(&found, renewal)?;
             let to = found.expiry.max(Some(renewal.to));
             let mut is_edited = false;
-            for (expiry, edit) in edits.iter_mut().filter(|it| it.1.column.is_static == is_static) {
+            for (expiry, edit) in
+                edits.iter_mut().filter(|(_, edit)| edit.column.is_static == is_static)
+            {
                 self.rebase::<T>(edit, change, &found.row)?;
                 *expiry = to;
                 is_edited = true;
@@ -109,7 +111,8 @@ impl RowEditor<'_> {
             if !is_edited && (found.expiry.is_none() || found.expiry == to) {
                 continue;
             }
-            let shown = found.columns.iter().map(|it| (it.name.as_str(), it.values[0].clone()));
+            let shown =
+                found.columns.iter().map(|column| (column.name.as_str(), column.values[0].clone()));
             let mut values: NamedValues<'_> = shown.collect();
             writes.push(self.condition(is_static, &values));
             // A delete keeps concurrent edits, but not the rest of the row.
@@ -150,7 +153,7 @@ impl RowEditor<'_> {
         let merged = self.row.rules.merge(table, &self.layout, vec![mine, theirs])?;
         let merged = self.layout.encode(&merged.expect("there are versions")).map_err(unfit)?;
         let [before, current, merged] =
-            [change.before, &current, &merged].map(|it| it[at].as_ref());
+            [change.before, &current, &merged].map(|cells| cells[at].as_ref());
         edit.rebase(before, current, merged).map_err(|why| unfit(why.to_string()))
     }
 
@@ -167,7 +170,9 @@ impl RowEditor<'_> {
         let shown: T = self.layout.decode(row.versions[0].clone()).map_err(unfit)?;
         let shown = self.layout.encode(&shown).map_err(unfit)?;
         let merged = self.layout.encode(&self.merged::<T>(row)?).map_err(unfit)?;
-        for column in self.layout.columns.iter().filter(|it| shown[it.index] != merged[it.index]) {
+        for column in
+            self.layout.columns.iter().filter(|column| shown[column.index] != merged[column.index])
+        {
             if let Some((_, value)) = values.iter_mut().find(|(name, _)| *name == column.name) {
                 value.clone_from(&merged[column.index]);
             }

@@ -161,7 +161,10 @@ impl RowEditor<'_> {
     ) -> Result<Vec<Expiry>, TableError> {
         let has_old_parts = |edit: &ColumnEdit| edit.effect != Effect::Replaces;
         let is_siblings = self.layout.mode == ConflictMode::Siblings;
-        if !is_siblings || wanted == Expiry::Never || !columns.iter().any(|it| has_old_parts(it)) {
+        if !is_siblings
+            || wanted == Expiry::Never
+            || !columns.iter().any(|column| has_old_parts(column))
+        {
             return Ok(vec![wanted; columns.len()]);
         }
         let is_static = columns[0].column.is_static;
@@ -185,13 +188,13 @@ impl RowEditor<'_> {
         let update = |columns: &[&ColumnEdit], expiry| {
             let is_static = columns.iter().all(|edit| edit.column.is_static);
             let terms: Vec<(&str, &Term)> =
-                columns.iter().flat_map(|it| it.named_terms()).collect();
+                columns.iter().flat_map(|column| column.named_terms()).collect();
             self.update(is_static, terms, using.clone().expiring(expiry))
         };
         let mut writes = Vec::new();
         // The first statement of a batch must set all columns in which the siblings differ.
         let disputed: Vec<_> =
-            groups.values().flatten().copied().filter(|it| it.is_disputed).collect();
+            groups.values().flatten().copied().filter(|column| column.is_disputed).collect();
         if groups.len() > 1 && !disputed.is_empty() {
             writes.push(update(&disputed, Some(Expiry::Never)));
         }

@@ -77,7 +77,9 @@ impl Layout {
         let cache = || statements.layout.lock().unwrap_or_else(PoisonError::into_inner);
         let metadata = session.scylla().get_cluster_state();
         let cached = cache().clone();
-        if let Some(layout) = cached.filter(|it| it.metadata.ptr_eq(&Arc::downgrade(&metadata))) {
+        if let Some(layout) =
+            cached.filter(|layout| layout.metadata.ptr_eq(&Arc::downgrade(&metadata)))
+        {
             return Ok(layout);
         }
         let options = conflict_options(session, statements).await?;
@@ -128,7 +130,9 @@ impl Layout {
         selectors.extend(columns.iter().map(|column| quote(&column.name)));
         let plain_selectors = selectors.join(", ");
         let mut inspected = Vec::new();
-        for column in columns.iter().filter(|it| it.place_in_key.is_none() && !it.is_counter) {
+        for column in
+            columns.iter().filter(|column| column.place_in_key.is_none() && !column.is_counter)
+        {
             // The nodes merge sets, and a hidden count of a `CausalSet` may be outdated.
             let is_merged = matches!(column.kind, CqlType::Set(_))
                 || (column.has_keys() && column.counts.is_some());
@@ -170,7 +174,10 @@ impl Layout {
     }
 
     pub(super) fn regular_count(&self) -> usize {
-        self.columns.iter().filter(|it| it.place_in_key.is_none() && !it.is_static).count()
+        self.columns
+            .iter()
+            .filter(|column| column.place_in_key.is_none() && !column.is_static)
+            .count()
     }
 
     pub(super) fn has_causal_set(&self) -> bool {
@@ -254,7 +261,10 @@ impl Layout {
             is_live,
             exists: is_live,
             is_incomplete: warnings.iter().any(|warning| warning.contains(STAND_IN)),
-            context: head.raw(0).map(|it| Context::from_bytes(it.to_vec())).unwrap_or_default(),
+            context: head
+                .raw(0)
+                .map(|bytes| Context::from_bytes(bytes.to_vec()))
+                .unwrap_or_default(),
             write_time_us: 0,
             warnings: warnings.to_vec(),
         };

@@ -36,8 +36,9 @@ impl RowEditor<'_> {
     pub(super) async fn next_timestamp_us(&self) -> Result<i64, TableError> {
         let Statements { shape, quoted_table, .. } = self.row.statements.as_ref();
         let mut selectors = vec![quote(shape.key[0].name())];
-        selectors
-            .extend(shape.other_columns().map(|it| format!("max_writetime({})", quote(&it.0))));
+        selectors.extend(
+            shape.other_columns().map(|(name, _)| format!("max_writetime({})", quote(name))),
+        );
         let key = relations(&shape.key);
         let text = format!("SELECT {} FROM {quoted_table} WHERE {key}", selectors.join(", "));
         let statement = self.row.statements.cached(text);

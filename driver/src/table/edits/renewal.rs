@@ -49,7 +49,9 @@ impl RowEditor<'_> {
                 values.push((name, edit.value.clone()));
             } else if siblings.iter().all(|value| *value == siblings[0]) {
                 values.push((name, siblings[0].clone()));
-            } else if let Some(mapped) = self.layout.columns.iter().find(|it| it.name == name) {
+            } else if let Some(mapped) =
+                self.layout.columns.iter().find(|column| column.name == name)
+            {
                 // The other value is from a concurrent write, which stays as a sibling.
                 values.push((name, stored.versions[0][mapped.index].clone()));
             } else {

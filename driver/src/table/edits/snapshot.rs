@@ -79,7 +79,7 @@ impl RowEditor<'_> {
         let column = |(place, (name, kind))| StoredColumn {
             name,
             kind,
-            values: row.extras.iter().map(|it| column_cells(it, place)[0].clone()).collect(),
+            values: row.extras.iter().map(|extra| column_cells(extra, place)[0].clone()).collect(),
             write_times: column_cells(&row.extras[0], place)[2].clone(),
             expiry: column_expiry(&row, place),
         };

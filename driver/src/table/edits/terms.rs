@@ -239,7 +239,7 @@ impl MappedColumn {
                 CqlType::User(_) => {
                     let fields = fields(&self.kind, Some(&hidden))?.into_iter();
                     let fields =
-                        fields.filter_map(|(at, it)| Some((at.try_into().ok()?, Some(it))));
+                        fields.filter_map(|(at, field)| Some((at.try_into().ok()?, Some(field))));
                     tuple::with_fields(&self.kind, shown, &fields.collect())?.map(Bytes::from)
                 }
                 _ => Some(hidden),
@@ -361,7 +361,8 @@ impl Edit {
 
     /// Whether the function has added to sets or lists, and has done nothing else.
     pub(super) fn is_addition(&self) -> bool {
-        let mut effects = self.0.iter().map(|edit| edit.effect).filter(|it| *it != Effect::None);
+        let mut effects =
+            self.0.iter().map(|edit| edit.effect).filter(|effect| *effect != Effect::None);
         effects.next() == Some(Effect::Adds) && effects.all(|effect| effect == Effect::Adds)
     }
 }

@@ -42,7 +42,8 @@ impl RowEditor<'_> {
         let answer = answer.map_err(|source| self.row.write_failed(source))?;
         if self.is_lww() {
             let warnings = answer.warnings().map(str::to_owned).collect();
-            let value = self.layout.decode(cells).map_err(|it| self.row.unreadable::<T>(it, true));
+            let value =
+                self.layout.decode(cells).map_err(|error| self.row.unreadable::<T>(error, true));
             return Ok(Versions::new(vec![value?], Context::nothing()).with_warnings(warnings));
         }
         let left = self.parse(answer, true)?;
@@ -70,7 +71,8 @@ impl RowEditor<'_> {
             return Ok(Removal { context: Context::nothing(), left: 0 });
         }
         // Counters ignore contexts, so a repetition would erase the increments made in between.
-        let has_counter = self.row.statements.shape.other_columns().any(|(_, it)| is_counter(it));
+        let has_counter =
+            self.row.statements.shape.other_columns().any(|(_, kind)| is_counter(kind));
         let is_repeatable = !has_counter && seen.is_some() && !self.layout.is_strict_merge();
         let repetition = if is_repeatable { Repetition::Unchanged } else { Repetition::Never };
         let answer = self.send(self.returning(deletion), repetition).await?;

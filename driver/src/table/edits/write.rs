@@ -75,7 +75,7 @@ impl Write {
         }
         let texts: Vec<_> = writes.iter().map(|write| write.text.as_str()).collect();
         let text = format!("BEGIN UNLOGGED BATCH {}; APPLY BATCH", texts.join("; "));
-        Self { text, values: Values(writes.into_iter().flat_map(|it| it.values.0).collect()) }
+        Self { text, values: Values(writes.into_iter().flat_map(|write| write.values.0).collect()) }
     }
 }
 

@@ -81,7 +81,7 @@ fn ends_right(random: &mut TestRng, replaceable: &Replaceable) -> bool {
         let at = below(sent.len());
         let other = (sent[at].replica + 1 + below(2)) % 3;
         sent[at].step(&mut rows, other);
-        sent.retain(|it| !it.is_stamped);
+        sent.retain(|write| !write.is_stamped);
     }
     let [mut row, second, third] = rows;
     row.merge(&second);

@@ -34,11 +34,11 @@ impl Shown {
         let elements = |column| {
             folded
                 .elements(column, 0)
-                .filter_map(|(path, it)| Some((path.clone(), it.value.clone()?)))
+                .filter_map(|(path, cell)| Some((path.clone(), cell.value.clone()?)))
         };
         Self {
-            has_marker: row.versions().iter().any(|it| !it.is_cell()),
-            value: folded.cell(VALUE, 0).and_then(|it| it.value.clone()),
+            has_marker: row.versions().iter().any(|version| !version.is_cell()),
+            value: folded.cell(VALUE, 0).and_then(|cell| cell.value.clone()),
             map: elements(MAP).collect(),
             list: elements(LIST).map(|(_, value)| value).collect(),
         }
@@ -183,7 +183,7 @@ fn a_sweep_removes_only_the_earlier_cells_of_its_client() {
     let sweep = CellWrite { has_context: true, ..CellWrite::new(RowEdit::Delete, true) };
     let swept = after(&row, 1, sweep, (1, 20, 5));
     assert_eq!(
-        [&row, &swept].map(|row| row.has_data_from(|it| origin.overtakes(it))),
+        [&row, &swept].map(|row| row.has_data_from(|other| origin.overtakes(other))),
         [true, false]
     );
     assert_eq!(Shown::of(&swept), Shown { value: None, ..Shown::of(&row) });
@@ -198,7 +198,8 @@ fn a_clock_that_steps_back_loses_writes_only_within_the_window() {
 
 #[test]
 fn a_row_keeps_a_bounded_number_of_records_and_they_keep_it_from_no_purge() {
-    let records = |row: &Siblings| row.versions().iter().filter(|it| it.is_order_record()).count();
+    let records =
+        |row: &Siblings| row.versions().iter().filter(|version| version.is_order_record()).count();
     assert_eq!(records(&in_turn((0..100).map(|at| (2, (1, at, at))))), 1);
     let crowded = in_turn((0..1_000_u64).map(|client| (0, (client, 1, 1))));
     assert!((500..700).contains(&records(&crowded)) && crowded.is_removal());

@@ -70,19 +70,22 @@ fn checked_stamp(whole: &Siblings, mut write: Write, store: u128) -> Option<Sibl
     assert_eq!(part.memory() + skipped.memory(), whole.memory());
     assert_eq!(write.is_contested_in(&part), write.is_contested_in(whole));
     skipped.precede(&mut write);
-    let rest = |it: Stamped| Stamped { row: Siblings::default(), ..it };
+    let rest = |stamped: Stamped| Stamped { row: Siblings::default(), ..stamped };
     let found = stamp(Some(&part), &write, &mut minter(store));
     assert_eq!(
-        found.map(|it| ((skipped.encode(&it.row), skipped.garbage(&it.row)), rest(it))),
-        expected.clone().map(|it| (stored(&it.row), rest(it)))
+        found.map(|stamped| (
+            (skipped.encode(&stamped.row), skipped.garbage(&stamped.row)),
+            rest(stamped)
+        )),
+        expected.clone().map(|stamped| (stored(&stamped.row), rest(stamped)))
     );
-    expected.ok().map(|it| it.row)
+    expected.ok().map(|stamped| stamped.row)
 }
 
 /// Like [`checked_stamp`], for a merge.
 fn checked_merge(local: Option<&Siblings>, incoming: &Siblings, store: u128) -> Siblings {
     let expected = apply(local, incoming, false, &mut minter(store));
-    let bytes = local.map(|it| Bytes::from(it.encode()));
+    let bytes = local.map(|row| Bytes::from(row.encode()));
     let encoded = EncodedRow::check(incoming.encode().into()).unwrap();
     let (own, theirs, skipped) = Skipped::for_merge(bytes.as_ref(), &encoded).unwrap();
     let found = apply(own.as_ref(), &theirs, false, &mut minter(store));
@@ -107,7 +110,7 @@ proptest! {
                 2 => cells.replaceable = Replaceable::Unknown,
                 3 => write.context = rows[at].vector().clone(),
                 _ => {
-                    let local = Some(&rows[at]).filter(|it| !it.is_unwritten());
+                    let local = Some(&rows[at]).filter(|row| !row.is_unwritten());
                     rows[at] = checked_merge(local, &rows[other], at as u128);
                 }
             }
@@ -131,7 +134,7 @@ proptest! {
     fn a_malformed_row_is_refused_as_by_the_decoder(
         mut row in siblings(), write in write(), byte in prop_oneof![0..4_u8, any::<u8>()],
     ) {
-        row = stamp(Some(&row), &write, &mut minter(7)).map_or(row, |it| it.row);
+        row = stamp(Some(&row), &write, &mut minter(7)).map_or(row, |stamped| stamped.row);
         let sound = EncodedRow::check(row.encode().into()).unwrap();
 let other = adding(0..1);
         let content = unseal(sound.as_bytes()).unwrap();
@@ -141,12 +144,12 @@ let other = adding(0..1);
             seal(&mut bytes);
             let bytes = Bytes::from(bytes);
             let expected = Siblings::decode(&bytes)
-                .map(|it| (Garbage::of_siblings(&it), it.is_removal(), it.vector().clone()));
+                .map(|row| (Garbage::of_siblings(&row), row.is_removal(), row.vector().clone()));
             let error = expected.as_ref().err().copied();
             prop_assert_eq!(Skipped::for_stamp(&bytes, &other).err(), error);
             prop_assert_eq!(Skipped::for_merge(Some(&bytes), &sound).err(), error);
             let found = EncodedRow::check(bytes);
-            prop_assert_eq!(found.map(|it| (it.garbage(), it.is_removal(), it.vector())), expected);
+            prop_assert_eq!(found.map(|row| (row.garbage(), row.is_removal(), row.vector())), expected);
         }
     }
 }

@@ -75,7 +75,8 @@ fn a_write_keeps_the_spared_siblings_and_needs_their_history() {
         let write = Write { spared: vec![dot(2, 1, 2)], ..write(&[last], change) };
         let Stamped { mut row, replaced, .. } = stamped(&local, &write);
         row.merge(&local);
-        let old: Vec<_> = row.versions().iter().filter(|it| it.dot.actor == last.actor).collect();
+        let old: Vec<_> =
+            row.versions().iter().filter(|version| version.dot.actor == last.actor).collect();
         assert_eq!((old, replaced), (vec![&local.versions()[1]], 2));
         assert_eq!(refused(&crowd(1).0, &write), StampError::MissingHistory);
         assert_eq!(stamp(None, &write, &mut minter(1)), Err(StampError::MissingHistory));

@@ -60,7 +60,8 @@ fn joined(mut one: Siblings, other: &Siblings) -> Siblings {
 
 /// The live value or the live elements of a column, as text.
 fn text(row: &Row, column: u32, now: i64) -> String {
-    let cells = row.cell(column, now).into_iter().chain(row.elements(column, now).map(|it| it.1));
+    let cells =
+        row.cell(column, now).into_iter().chain(row.elements(column, now).map(|(_, cell)| cell));
     cells.map(|cell| String::from_utf8_lossy(cell.value.as_ref().unwrap())).collect()
 }
 
@@ -151,7 +152,8 @@ fn a_context_replaces_only_what_it_covers_and_what_its_batch_has_written() {
 fn outdated_contexts_cannot_pile_up_values_without_bound() {
     let limits = SiblingLimits { max: 3, ..SiblingLimits::default() };
     let blind = Write { limits, ..with_context(set("v"), &VersionVector::default()) };
-    let again = |row: Siblings, _| stamp(Some(&row), &blind, &mut minter(1)).map(|it| it.row);
+    let again =
+        |row: Siblings, _| stamp(Some(&row), &blind, &mut minter(1)).map(|stamped| stamped.row);
     let full = (0..3).try_fold(Siblings::default(), again).unwrap();
     assert_eq!(again(full.clone(), 0), Err(StampError::TooManyValues { values: 3 }));
     assert_eq!(after(&full, 1, 1, set("w")).versions().len(), 1);
@@ -248,7 +250,7 @@ fn expired_elements_do_not_count_towards_the_limit_of_cells() {
     let row = first(1, 1, CellWrite { expiry: Expiry::At(100), ..full });
     let pushed = |now| {
         let write = Write { now, ..write(update([push("b")]), 3) };
-        stamp(Some(&row), &write, &mut minter(1)).map(|it| it.changed)
+        stamp(Some(&row), &write, &mut minter(1)).map(|stamped| stamped.changed)
     };
     assert_eq!(pushed(99), Err(StampError::TooManyCells { cells: CELLS_MAX + 1 }));
     assert_eq!(pushed(100), Ok(true));

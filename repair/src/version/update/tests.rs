@@ -116,14 +116,14 @@ let of = CqlType::Int;
         prop_assert_eq!(after(before(), add), Ok(stored(list_of(&joined), longest(own, later))));
 
         let remove = ColumnChange::ListRemove { elements: list_of(&new), of: CqlType::Int };
-        let rest: Vec<_> = numbers.iter().copied().filter(|it| !new.contains(it)).collect();
+        let rest: Vec<_> = numbers.iter().copied().filter(|number| !new.contains(number)).collect();
         let wanted = own.and_then(|own| stored(list_of(&rest), own));
         prop_assert_eq!(after(before(), remove), Ok(wanted));
     }
 
     #[test]
     fn indexes_refer_to_the_list_before_the_update(
-        numbers in numbers().prop_filter("a list with elements", |it| !it.is_empty()),
+        numbers in numbers().prop_filter("a list with elements", |list| !list.is_empty()),
         picks in prop::collection::vec((any::<prop::sample::Index>(), prop::option::of(5..9_i32)), 0..4),
         own in expiry(),
         later in expiry(),
@@ -132,7 +132,7 @@ let of = CqlType::Int;
         let mut places = BTreeMap::new();
         for (pick, number) in picks {
             let place = pick.index(numbers.len());
-            let bytes = number.map(|it| Bytes::copy_from_slice(&it.to_be_bytes()));
+            let bytes = number.map(|number| Bytes::copy_from_slice(&number.to_be_bytes()));
             wanted[place] = number;
             places.insert(i32::try_from(place).unwrap(), bytes);
         }

@@ -31,7 +31,8 @@ impl Check<'_> {
         if keys.len() > keys.iter().collect::<BTreeSet<_>>().len() {
             return Err("an increment was applied twice");
         }
-        let deltas = self.undeleted().map(|(_, it)| it.delta).filter(|delta| *delta != 0);
+        let deltas =
+            self.undeleted().map(|(_, statement)| statement.delta).filter(|delta| *delta != 0);
         let count = shown.cell(COUNTER, 0).and_then(|cell| cell.value.as_deref()?.try_into().ok());
         if count.map(i64::from_be_bytes) != deltas.reduce(|sum, delta| sum + delta) {
             return Err("wrong count");
@@ -59,7 +60,9 @@ impl Check<'_> {
         let replacing = self.known().filter(|(_, statement)| statement.replaces(place));
         let replaced = replacing.fold(0, |all, (_, statement)| all | statement.seen);
         let due: BTreeSet<_> = (self.known())
-            .filter(|(number, it)| it.sets.contains(&(place, true)) && !has(replaced, *number))
+            .filter(|(number, statement)| {
+                statement.sets.contains(&(place, true)) && !has(replaced, *number)
+            })
             .map(|(number, _)| number)
             .collect();
         let hidden = self.row.hidden_values(shown, place.0, 0);
@@ -91,7 +94,8 @@ impl Check<'_> {
             if value(&self.row.fold(), place) != has_value.then_some(author) {
                 return Err("the newest cell is not shown");
             }
-            let others = self.undeleted().filter(|(at, it)| *at != author && it.writes(place));
+            let others =
+                self.undeleted().filter(|(at, statement)| *at != author && statement.writes(place));
             let others = others.fold(0, |all, (number, _)| all | 1 << number);
             // A null of a deleted statement can outlive its purge on one replica.
             before.entry(author).and_modify(|earlier| *earlier |= others);

@@ -181,7 +181,10 @@ impl Run {
     }
 
     fn has_key(&self, known: Known, key: usize) -> bool {
-        self.statements.iter().enumerate().any(|(at, it)| it.key == Some(key) && has(known, at))
+        self.statements
+            .iter()
+            .enumerate()
+            .any(|(at, statement)| statement.key == Some(key) && has(known, at))
     }
 
     fn begin(&mut self, mut at: usize) {
@@ -284,7 +287,8 @@ impl Run {
             request.statement.write(value, found, self.setting.has_counter, self.now + node.skew);
         let stamped =
             stamp(Some(&node.pending.row), &write, &mut node.minter).expect("a valid write");
-        let is_new = |dot: &Dot| stamped.dot.is_some_and(|it| it.actor == dot.actor && it <= *dot);
+        let is_new =
+            |dot: &Dot| stamped.dot.is_some_and(|first| first.actor == dot.actor && first <= *dot);
         let new = stamped.row.versions().iter().map(|version| version.dot).filter(is_new);
         self.authors.extend(new.map(|dot| (dot, number)));
         node.pending = RowCopy { row: stamped.row, known: seen | 1 << number };

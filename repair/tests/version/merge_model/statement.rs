@@ -42,7 +42,7 @@ impl Statement {
         }
         let (scalar, element) = (SCALARS[random.below(2)], ELEMENTS[random.below(2)]);
         match random.below(7) {
-            0 | 1 => Self { sets: SCALARS.map(|it| (it, random.in_100(75))).into(), ..none },
+            0 | 1 => Self { sets: SCALARS.map(|place| (place, random.in_100(75))).into(), ..none },
             2 => Self { sets: vec![(scalar, random.in_100(75))], ..none },
             3 => Self { sets: vec![(element, true)], ..none },
             4 => Self { removes: vec![element], ..none },
@@ -57,7 +57,7 @@ impl Statement {
     }
 
     pub(super) fn writes(&self, place: Place) -> bool {
-        self.sets.iter().any(|(it, _)| *it == place)
+        self.sets.iter().any(|(set, _)| *set == place)
     }
 
     /// Returns the write of statement `number`, which has read `found`.

@@ -98,7 +98,9 @@ impl Definition {
     pub fn encode(&self, progress: &Progress) -> Vec<u8> {
         let Self { store, table, index } = self;
         let encoded = match index {
-            IndexSubject::Index(it) => postcard::to_stdvec(&(OF_INDEX, store, table, it, progress)),
+            IndexSubject::Index(index) => {
+                postcard::to_stdvec(&(OF_INDEX, store, table, index, progress))
+            }
             IndexSubject::View(id, name, key) => {
                 postcard::to_stdvec(&(OF_VIEW, store, table, id, name, key, progress))
             }

@@ -99,7 +99,9 @@ impl<'a> RocksSnapshot<'a> {
         match (order, prefix) {
             (Order::Forward, _) => rows.seek_to_first(),
             (Order::Reverse, None) => rows.seek_to_last(),
-            (Order::Reverse, Some(it)) => partition_filter::seek_to_last(&mut rows, range, it),
+            (Order::Reverse, Some(prefix)) => {
+                partition_filter::seek_to_last(&mut rows, range, prefix)
+            }
         }
         let mut count = 0;
         while let Some((key, value)) = rows.item() {

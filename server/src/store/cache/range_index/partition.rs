@@ -126,7 +126,8 @@ impl IndexedPartition {
                 Row::decode(value).is_ok_and(|mut row| row.apply_range_tombstone(timestamp))
             })
         };
-        let is_newer = matches!(change, StoreOp::Merge(it) | StoreOp::Put(it) if !is_shadowed(it));
+        let is_newer =
+            matches!(change, StoreOp::Merge(value) | StoreOp::Put(value) if !is_shadowed(value));
         let had_dead_spans = !self.dead_spans.is_empty();
         self.dead_spans.remove_at(key);
         let mut ends_span = is_newer;
