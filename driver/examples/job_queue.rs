@@ -81,7 +81,8 @@ async fn main() -> Outcome<()> {
 async fn work(session: Arc<Session>, me: &str) -> Outcome<i32> {
     let mut done = 0;
     loop {
-        let (mut open, mut is_idle) = (0, true);
+        let mut open = 0;
+        let mut is_idle = true;
         for id in ids(&session).await? {
             match claim(&job(&session, id)).await? {
                 Claimed::Done => {}

@@ -257,7 +257,8 @@ pub struct ServerError {
 /// use starling_driver::ServerErrorKind;
 ///
 /// let is_there = |kind: &ServerErrorKind| matches!(kind, ServerErrorKind::AlreadyExists { .. });
-/// let (keyspace, table) = ("app".to_owned(), "pets".to_owned());
+/// let keyspace = "app".to_owned();
+/// let table = "pets".to_owned();
 /// assert!(is_there(&ServerErrorKind::AlreadyExists { keyspace, table }));
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -193,7 +193,8 @@ impl PreparedIncrement {
 
     /// Binds serialized values to all markers except the idempotency key. `None` binds null.
     pub fn bind_raw(&self, values: Vec<Option<Bytes>>) -> Result<Increment<'_>, BindError> {
-        let (wanted, given) = (self.update.markers().len() - 1, values.len());
+        let wanted = self.update.markers().len() - 1;
+        let given = values.len();
         if given != wanted {
             return Err(BindError::Count { wanted, given });
         }

@@ -84,7 +84,8 @@ fn user_defined(theirs: &UserDefinedType<'_>) -> Option<CqlType> {
     let fields = theirs.field_types.iter();
     let fields = fields.map(|(name, of)| Some((name.to_string(), known(of)?)));
     let (names, kinds) = fields.collect::<Option<Vec<_>>>()?.into_iter().unzip();
-    let (keyspace, name) = (theirs.keyspace.to_string(), theirs.name.to_string());
+    let keyspace = theirs.keyspace.to_string();
+    let name = theirs.name.to_string();
     Some(CqlType::User(Box::new(UserType { keyspace, name, names, kinds })))
 }
 

@@ -138,7 +138,8 @@ impl<'s> Locks<'s> {
         let ttl = Ttl::new(ttl)?;
         let owner = self.address.map_or_else(Uuid::new_v4, signed_owner);
         let mut claim = Claim { name, ttl, owner, uncertain_since: None };
-        let (started, mut backoff) = (now(), Backoff::default());
+        let started = now();
+        let mut backoff = Backoff::default();
         let mut failing_since = None;
         loop {
             match self.attempt(&mut claim).await {
@@ -158,7 +159,8 @@ impl<'s> Locks<'s> {
     }
 
     async fn attempt(&self, claim: &mut Claim<'_>) -> Result<Attempt<'s>, ExecuteError> {
-        let (session, Claim { name, ttl, owner, .. }) = (self.session, *claim);
+        let session = self.session;
+        let Claim { name, ttl, owner, .. } = *claim;
         let acquired = |token, sent| {
             Attempt::Acquired(Lease::new(self.clone(), name, owner, token, ttl, sent))
         };

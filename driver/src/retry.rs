@@ -71,7 +71,8 @@ mod tests {
 
     #[test]
     fn an_increment_is_not_repeated_after_a_timeout_or_a_lost_connection() {
-        let (consistency, write_type) = (Consistency::Quorum, WriteType::Counter);
+        let consistency = Consistency::Quorum;
+        let write_type = WriteType::Counter;
         let timeout = DbError::WriteTimeout { consistency, received: 1, required: 2, write_type };
         assert!(!is_helped_by_another_node(&server(timeout), false));
         let lost = BrokenConnectionError::from(BrokenConnectionErrorKind::ChannelError);

@@ -251,7 +251,8 @@ impl Tls {
     }
 
     fn parse(pem: &[u8]) -> Result<Self, String> {
-        let (trusted, mut roots) = (certificates(pem)?, RootCertStore::empty());
+        let trusted = certificates(pem)?;
+        let mut roots = RootCertStore::empty();
         for (number, certificate) in (1..).zip(&trusted) {
             roots.add(certificate.clone()).map_err(|_| malformed(number))?;
         }
@@ -259,7 +260,8 @@ impl Tls {
     }
 
     fn trust(roots: RootCertStore, trusted: Vec<CertificateDer<'static>>) -> Result<Self, String> {
-        let (roots, provider) = (Arc::new(roots), Arc::new(aws_lc_rs::default_provider()));
+        let roots = Arc::new(roots);
+        let provider = Arc::new(aws_lc_rs::default_provider());
         let standard = WebPkiServerVerifier::builder_with_provider(Arc::clone(&roots), provider);
         let standard = standard.build().map_err(|error| error.to_string())?;
         let verifier =

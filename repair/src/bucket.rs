@@ -56,7 +56,8 @@ fn token_at(place: u64) -> Token {
 pub fn slices_of(
     partition: &RangeInclusive<Token>,
 ) -> impl ExactSizeIterator<Item = Slice> + use<> {
-    let (first, last) = (Slice::of(*partition.start()).0, Slice::of(*partition.end()).0);
+    let first = Slice::of(*partition.start()).0;
+    let last = Slice::of(*partition.end()).0;
     (first..=last).map(Slice)
 }
 
@@ -64,7 +65,8 @@ pub fn slices_of(
 pub fn buckets_of(
     partition: &RangeInclusive<Token>,
 ) -> impl ExactSizeIterator<Item = RangeInclusive<Token>> + use<> {
-    let (first, last) = (*partition.start(), *partition.end());
+    let first = *partition.start();
+    let last = *partition.end();
     slices_of(partition).map(move |slice| {
         let tokens = slice.tokens();
         first.max(*tokens.start())..=last.min(*tokens.end())
@@ -85,7 +87,8 @@ mod tests {
         assert_eq!(*Slice(0).tokens().start(), Token::MIN);
         assert_eq!(*Slice((1 << 14) - 1).tokens().end(), Token::MAX);
         for slice in 1..1 << 14 {
-            let (before, tokens) = (Slice(slice - 1).tokens(), Slice(slice).tokens());
+            let before = Slice(slice - 1).tokens();
+            let tokens = Slice(slice).tokens();
             assert_eq!(before.end().value() + 1, tokens.start().value());
             assert_eq!(tokens.start().distance_to(*tokens.end()), (1 << 50) - 1);
             assert_eq!(Slice::of(*tokens.start()), Slice::of(*tokens.end()));

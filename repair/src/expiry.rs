@@ -224,8 +224,10 @@ mod tests {
             early in -5..20_i64,
             wait in 0..20_i64,
         ) {
-            let (value, late) = (Bytes::from(row.encode()), early + wait);
-            let (first, both) = (dropped(&value, early), dropped(&value, late));
+            let value = Bytes::from(row.encode());
+            let late = early + wait;
+            let first = dropped(&value, early);
+            let both = dropped(&value, late);
             prop_assert_eq!(dropped(&first, late), &both);
             prop_assert_eq!(merge_encoded(Some(&value), [&first[..], &both[..]]), &both[..]);
             let after = Row::decode(&both).unwrap();
@@ -242,10 +244,12 @@ mod tests {
             early in -5..20_i64,
             wait in 0..20_i64,
         ) {
-            let (value, late) = (Bytes::from(row.encode()), early + wait);
+            let value = Bytes::from(row.encode());
+            let late = early + wait;
             let both = dropped(&value, late);
             prop_assert_eq!(dropped(&dropped(&value, early), late), &both);
-            let (after, mut merged) = (Siblings::decode(&both).unwrap(), row.clone());
+            let after = Siblings::decode(&both).unwrap();
+            let mut merged = row.clone();
             merged.merge(&after);
             prop_assert!(after.living(late).eq(row.living(late)));
             prop_assert!(merged.living(late).eq(row.living(late)));

@@ -104,7 +104,8 @@ impl Forecast {
         if self.due.len() > TIMES_MAX {
             // Postpone the entry for which that adds the least waiting.
             let waiting = |index: &usize| {
-                let [(at, weight), (next, _)] = [self.due[*index], self.due[index + 1]];
+                let (at, weight) = self.due[*index];
+                let (next, _) = self.due[index + 1];
                 next.abs_diff(at).saturating_mul(weight)
             };
             let index = (0..TIMES_MAX).min_by_key(waiting).expect("the range is not empty");
@@ -173,7 +174,8 @@ mod tests {
 
     #[test]
     fn only_tombstones_null_elements_and_expiring_values_are_garbage() {
-        let (stamp, mut row) = (WriteStamp { timestamp: 5, operation: 1 }, Row::default());
+        let stamp = WriteStamp { timestamp: 5, operation: 1 };
+        let mut row = Row::default();
         row.delete(1);
         assert_eq!(Garbage::of_row(&row), Some(Garbage::Deleted));
         row.mark(stamp, Expiry::Never);

@@ -121,7 +121,8 @@ mod tests {
             sequence: u64,
         ) {
             let hint = Hint { host: HostId(Uuid::from_u128(host)), row: &row, sequence };
-            let (key, value) = (hint.key(), hint.value());
+            let key = hint.key();
+            let value = hint.value();
             prop_assert_eq!(Hint::read(&key, &value), Ok(hint));
         }
     }

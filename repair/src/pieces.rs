@@ -71,7 +71,8 @@ mod tests {
             let mut pieces = pieces(&row.encode().into(), whole_max);
             let first = first.index(pieces.len().max(1));
             pieces.rotate_left(first);
-            let (mut whole, mut merged) = (other.clone(), other);
+            let mut whole = other.clone();
+            let mut merged = other;
             whole.merge(&row);
             for piece in &pieces {
                 merged.merge(&Siblings::decode(piece).unwrap());

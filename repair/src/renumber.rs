@@ -52,7 +52,8 @@ mod tests {
     #[test]
     fn cells_and_elements_move_to_their_new_ids_and_unlisted_columns_are_dropped() {
         let row = |cell: u32, set: u32, dropped: Option<u32>| {
-            let (stamp, mut row) = (WriteStamp { timestamp: 5, operation: 1 }, Row::default());
+            let stamp = WriteStamp { timestamp: 5, operation: 1 };
+            let mut row = Row::default();
             row.delete(2);
             row.set(cell, stamp, Expiry::At(9), Some("a".into()));
             row.reset(set, stamp);
@@ -62,7 +63,8 @@ mod tests {
             }
             Bytes::from(row.encode())
         };
-        let (stored, swap) = (row(2, 3, Some(4)), BTreeMap::from([(2, 3), (3, 2)]));
+        let stored = row(2, 3, Some(4));
+        let swap = BTreeMap::from([(2, 3), (3, 2)]);
         assert_eq!(renumber(&stored, &swap), Some(row(3, 2, None)));
         assert_eq!(renumber(&stored.slice(..stored.len() - 1), &swap), None);
     }

@@ -210,7 +210,8 @@ impl CellConfirmation {
     /// Decodes a stored record. Returns `None` if it is anything else.
     pub fn decode(bytes: &Bytes) -> Option<Self> {
         let (since, cells) = bytes.strip_prefix(&[CELLS_FORMAT])?.split_first_chunk()?;
-        let (since, cells) = (i64::from_be_bytes(*since), bytes.slice_ref(cells));
+        let since = i64::from_be_bytes(*since);
+        let cells = bytes.slice_ref(cells);
         crate::is_sound(&cells).then_some(Self { cells, since })
     }
 }

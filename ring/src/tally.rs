@@ -115,7 +115,8 @@ impl Tally {
         hosts: impl IntoIterator<Item = (HostId, &'a str)>,
     ) {
         let asked = quotas(self.level, strategy, local_datacenter);
-        let (first, is_new) = (self.quotas.len(), !self.quotas.is_empty());
+        let first = self.quotas.len();
+        let is_new = !self.quotas.is_empty();
         for (host, datacenter) in hosts {
             let Some(quota) = asked.iter().position(|(scope, _)| scope.covers(datacenter)) else {
                 continue;

@@ -144,7 +144,8 @@ const C2: u64 = 0x4cf5_ad43_2745_937f;
 /// The first 64 bits of Cassandra's variant of `MurmurHash3_x64_128`, seed 0.
 fn murmur3(key: &[u8]) -> u64 {
     let (blocks, tail) = key.as_chunks::<16>();
-    let (mut h1, mut h2) = (0_u64, 0_u64);
+    let mut h1 = 0_u64;
+    let mut h2 = 0_u64;
     for block in blocks {
         let (k1, k2) = halves(u128::from_le_bytes(*block));
         h1 = (h1 ^ scramble1(k1)).rotate_left(27).wrapping_add(h2);

@@ -69,7 +69,8 @@ mod tests {
             let Holder { process, address, .. } = Holder::of(owner);
             (process, address)
         };
-        let (own, address) = (Some(std::process::id()), Ipv4Addr::new(10, 0, 0, 7));
+        let own = Some(std::process::id());
+        let address = Ipv4Addr::new(10, 0, 0, 7);
         assert_eq!(named(signed_owner(address.into())), (own, Some(address)));
         assert_eq!(named(signed_owner("fd00::1".parse().unwrap())), (own, None));
         assert_eq!(named(Uuid::new_v4()), (None, None));

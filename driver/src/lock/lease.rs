@@ -98,9 +98,11 @@ impl<'s> Lease<'s> {
     /// this lease owns the lock, and applying it twice does no harm.
     async fn change(&self, change: Change) -> Result<Reply, LockError> {
         let Self { locks: Locks { session, table, .. }, name, owner, ttl, .. } = self;
-        let (mut backoff, mut follows_unknown) = (Backoff::default(), false);
+        let mut backoff = Backoff::default();
+        let mut follows_unknown = false;
         loop {
-            let (sent, waited) = (now(), ttl.attempt_limit());
+            let sent = now();
+            let waited = ttl.attempt_limit();
             let attempt = async {
                 match change {
                     Change::Renew => table.renew(session, name, *owner, *ttl).await,

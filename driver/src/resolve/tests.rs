@@ -81,7 +81,8 @@ fn a_causal_set_is_joined_in_any_order_and_any_number_of_times() {
 #[test]
 fn a_concurrent_writer_does_not_restore_a_removed_element() {
     let seen = set(&[('a', true), ('b', true)]);
-    let (mut one, mut other) = (seen.clone(), seen);
+    let mut one = seen.clone();
+    let mut other = seen;
     assert!(one.remove(&'a') && !one.remove(&'a'));
     assert!(other.insert('c') && !other.insert('c'));
     other.unite(one.clone());

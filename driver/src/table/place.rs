@@ -54,7 +54,8 @@ impl<'s> RowAccess<'s> {
         shape: impl FnOnce(&str, &str, &metadata::Table) -> Result<Shape, TypeCheckError>,
     ) -> Result<Self, TableError> {
         let statements = statements_of::<T>(&row.table, shape).await?;
-        let (session, table) = (row.table.session, &statements.table);
+        let session = row.table.session;
+        let table = &statements.table;
         let key = key_cells(&row.key, &statements.shape.key)
             .map_err(|why| TableError::Key { table: table.clone(), why })?;
         let seen = match row.table.memory {

@@ -65,7 +65,8 @@ impl Statements {
         takes_context: bool,
         returns_context: bool,
     ) -> Result<PreparedIncrement, ExecuteError> {
-        let (table, counter) = (&self.quoted_table, quote(counter));
+        let table = &self.quoted_table;
+        let counter = quote(counter);
         let using = if takes_context { " AND CONTEXT ?" } else { "" };
         let returning = if returns_context { " RETURNING context()" } else { "" };
         let text = format!(

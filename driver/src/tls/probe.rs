@@ -34,7 +34,8 @@ impl Probe {
     /// # Errors
     /// All addresses are silent.
     pub(crate) async fn responsive(&self, contacts: &[String]) -> io::Result<Vec<String>> {
-        let (mut kept, mut silence) = (Vec::new(), None);
+        let mut kept = Vec::new();
+        let mut silence = None;
         for contact in contacts {
             let addresses = resolve(contact).await;
             let mut responsive = Vec::new();

@@ -354,7 +354,8 @@ impl<'a> Decoder<'a> {
         let holds = reader.holds(DELETION | MARKER)?;
         let deletion = (holds & DELETION != 0).then(|| reader.instant()).transpose()?;
         for _ in 0..reader.number()? {
-            let (timestamp, operation) = (reader.instant()?, reader.array()?);
+            let timestamp = reader.instant()?;
+            let operation = reader.array()?;
             let stamp = WriteStamp { timestamp, operation: u64::from_be_bytes(operation) };
             if deletion >= Some(timestamp) {
                 return Err(DecodeError::Covered);
@@ -415,7 +416,8 @@ impl<'a> Decoder<'a> {
             return Err(DecodeError::UnknownContent { holds: ELEMENTS });
         }
         let element = |path, cell: RawCell<'_>| (whole.slice_ref(path), cell.within(whole));
-        let (mut elements, mut previous) = (Vec::new(), None);
+        let mut elements = Vec::new();
+        let mut previous = None;
         let mut kept: Option<(&[u8], RawCell<'_>)> = None;
         for _ in 0..count {
             let path = self.reader.slice()?;

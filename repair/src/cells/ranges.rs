@@ -172,8 +172,10 @@ impl Ranges {
 
     /// Applies `rule` to the two deletion timestamps at every key.
     fn combine(&self, other: &Self, rule: fn(Option<i64>, Option<i64>) -> Option<i64>) -> Self {
-        let (mut mine, mut theirs) = (self.steps().peekable(), other.steps().peekable());
-        let (mut in_mine, mut in_theirs) = (None, None);
+        let mut mine = self.steps().peekable();
+        let mut theirs = other.steps().peekable();
+        let mut in_mine = None;
+        let mut in_theirs = None;
         Self::from_steps(std::iter::from_fn(|| {
             let start = mine.peek().into_iter().chain(theirs.peek()).map(|step| step.0).min()?;
             if let Some((_, deletion)) = mine.next_if(|step| step.0 == start) {
@@ -268,7 +270,8 @@ mod tests {
         fn every_operation_agrees_with_a_list_of_ranges(
             many in covers(80), few in covers(4), start: u8, end: Option<u8>,
         ) {
-            let (large, small) = (built(&many), built(&few));
+            let large = built(&many);
+            let small = built(&few);
             prop_assert_eq!(&large, &tabulated(|at| newest(&many, at)));
             prop_assert!((0..=u8::MAX).all(|at| large.at(&[at]) == newest(&many, at)));
             let joined = tabulated(|at| newest(&many, at).max(newest(&few, at)));

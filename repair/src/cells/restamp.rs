@@ -58,7 +58,8 @@ mod tests {
 
     /// A write with its cells at `timestamp` and its list positions at `place`.
     fn write(timestamp: i64, place: i64) -> Row {
-        let (stamp, mut row) = (WriteStamp { timestamp, operation: 9 }, Row::default());
+        let stamp = WriteStamp { timestamp, operation: 9 };
+        let mut row = Row::default();
         let path = |timestamp, end| list_path(WriteStamp { timestamp, ..stamp }, 2, end);
         let value = || Some(Bytes::from("v"));
         row.mark(stamp, Expiry::At(4));

@@ -218,7 +218,8 @@ impl Row {
     /// `bytes_max` bytes per part but at least one cell. The last part has the deletion, the resets
     /// and the marker.
     pub(crate) fn cut(&self, bytes_max: usize) -> Vec<Self> {
-        let (mut parts, mut bytes) = (vec![Self::default()], 0);
+        let mut parts = vec![Self::default()];
+        let mut bytes = 0;
         let mut last = Self { columns: LiteMap::new(), ..self.clone() };
         for (id, column) in &self.columns {
             if column.reset.is_some() {

@@ -81,7 +81,10 @@ pub fn cut(
     entries.sort_by_key(|(_, age_us, _)| Reverse(*age_us));
     let unfinished = pages.iter().filter(|(_, page)| page.has_more);
     let age_min = unfinished.map(|(_, page)| page.age_us(page.until)).max();
-    let (mut events, mut ids, mut bytes, mut is_waiting) = (Vec::new(), BTreeSet::new(), 0, false);
+    let mut events = Vec::new();
+    let mut ids = BTreeSet::new();
+    let mut bytes = 0;
+    let mut is_waiting = false;
     for &(entry, age_us, is_in_second_half) in &entries {
         // The first event is exempt from the bounds, so that each page makes progress.
         let is_beyond = age_min.is_some_and(|min| age_us < min) && !events.is_empty();
@@ -140,7 +143,8 @@ mod tests {
 
     fn entry(number: u64, write: u16) -> LogEntry {
         let key = Bytes::from(write.to_be_bytes().to_vec());
-        let (id, value) = (ChangeId::of(false, &key, &[]), Bytes::new());
+        let id = ChangeId::of(false, &key, &[]);
+        let value = Bytes::new();
         LogEntry { number, id, is_repair: false, is_inherited: false, key, value }
     }
 
@@ -166,7 +170,8 @@ mod tests {
 
     /// Returns the writes of all events until the logs end.
     fn follow(logs: &[Log], limit: usize, entries_max: usize) -> Vec<u16> {
-        let (mut position, mut writes) = (ChangePosition::default(), Vec::new());
+        let mut position = ChangePosition::default();
+        let mut writes = Vec::new();
         for _ in 0..=logs.iter().map(Vec::len).sum() {
             let stores = (0..).map(StoreId).zip(logs);
             let pages: Vec<_> = stores

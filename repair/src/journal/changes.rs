@@ -76,11 +76,13 @@ impl Changes {
     /// Adds the changes of a record. Returns `None` if it is malformed.
     pub fn extend_from_record(&mut self, mut record: &[u8]) -> Option<()> {
         record.try_get_u8().ok().filter(|version| *version == VERSION)?;
-        let (count, len) = (record.try_get_u32().ok()?, record.try_get_u32().ok()?);
+        let count = record.try_get_u32().ok()?;
+        let len = record.try_get_u32().ok()?;
         self.rows.put_slice(record.split_off(..len as usize)?);
         self.count += count as usize;
         while !record.is_empty() {
-            let ((hash, start), (_, end)) = (take_entry(&mut record)?, take_entry(&mut record)?);
+            let (hash, start) = take_entry(&mut record)?;
+            let (_, end) = take_entry(&mut record)?;
             self.push_load(Bytes::copy_from_slice(start)..Bytes::copy_from_slice(end), hash);
         }
         Some(())
@@ -139,6 +141,7 @@ fn put_entry(out: &mut Vec<u8>, hash: u64, key: &[u8]) {
 }
 
 fn take_entry<'a>(rest: &mut &'a [u8]) -> Option<(u64, &'a [u8])> {
-    let (hash, len) = (rest.try_get_u64().ok()?, rest.try_get_u32().ok()?);
+    let hash = rest.try_get_u64().ok()?;
+    let len = rest.try_get_u32().ok()?;
     Some((hash, rest.split_off(..len as usize)?))
 }

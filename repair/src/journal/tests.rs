@@ -147,7 +147,8 @@ proptest! {
     fn a_span_set_equals_a_set_of_plain_key_ranges(
         steps in prop::collection::vec((any::<bool>(), 0..2_u8, 0..8_u8, 1..8_u8), 0..20),
     ) {
-        let (mut set, mut plain) = (SpanSet::default(), RangeSet::new());
+        let mut set = SpanSet::default();
+        let mut plain = RangeSet::new();
         for (is_added, table, start, len) in steps {
             let span = bound(table, start)..bound(table, (start + len).min(8));
             let gaps: Vec<_> = plain.gaps(&span).collect();
@@ -182,8 +183,10 @@ fn new_changes_go_before_the_backlog() {
 
 #[test]
 fn an_overflow_withdraws_the_trust_only_around_the_dropped_changes() {
-    let (mut journal, all) = (Journal::new(0..0, 0), [key(0)..key(4)]);
-    let (early, other) = (journal.end(), HostId(uuid::Uuid::from_u128(2)));
+    let mut journal = Journal::new(0..0, 0);
+    let all = [key(0)..key(4)];
+    let early = journal.end();
+    let other = HostId(uuid::Uuid::from_u128(2));
     assert!(journal.trust(PEER, STORE, &all, early));
     journal.extend_to(1);
     assert!(journal.trust(other, STORE, &all, journal.end()));

@@ -82,7 +82,8 @@ impl DeadRows {
 
     /// Returns the ends and the digest of the rows.
     pub fn stretch(&self) -> Stretch {
-        let (mut digest, rows) = (BucketDigest::default(), self.rows.len());
+        let mut digest = BucketDigest::default();
+        let rows = self.rows.len();
         for (_, row) in &self.rows {
             digest.push(*row);
         }
@@ -95,7 +96,8 @@ impl PurgeConfirmation {
     /// Returns the key and the record that confirm ascending `rows`, unless there are none.
     pub fn encode(rows: &[(Bytes, Digest)], since: i64) -> Option<(Bytes, Bytes)> {
         let ((first, digest), (last, _)) = rows.first().zip(rows.last())?;
-        let (since, count) = (since.to_be_bytes(), u16::try_from(rows.len()).ok()?.to_be_bytes());
+        let since = since.to_be_bytes();
+        let count = u16::try_from(rows.len()).ok()?.to_be_bytes();
         let record = if rows.len() == 1 {
             [&[ROW_FORMAT][..], digest.as_bytes(), &since].concat()
         } else {
@@ -114,7 +116,8 @@ impl PurgeConfirmation {
                 (digest, i64::from_be_bytes(since.try_into().ok()?), key.clone())
             }
             (&ROWS_FORMAT, mut rest) => {
-                let (since, count) = (rest.try_get_i64().ok()?, rest.try_get_u16().ok()?);
+                let since = rest.try_get_i64().ok()?;
+                let count = rest.try_get_u16().ok()?;
                 let (digests, last) = rest.split_at_checked(usize::from(count) * DIGEST_LEN)?;
                 (digests, since, record.slice_ref(last))
             }
@@ -156,7 +159,8 @@ mod tests {
 
     #[test]
     fn the_confirmation_encodings_are_stable() {
-        let (rows, time) = ([row("a", 7), row("b", 5)], [0, 0, 0, 0, 0, 0, 1, 2]);
+        let rows = [row("a", 7), row("b", 5)];
+        let time = [0, 0, 0, 0, 0, 0, 1, 2];
         let one = [&[1][..], &[7; 16], &time].concat();
         let two = [&[3][..], &time, &[0, 2], &[5; 16], &[7; 16], b"b"].concat();
         for (rows, golden) in [(&rows[..1], one), (&rows[..], two)] {

@@ -151,7 +151,8 @@ impl World {
     }
 
     fn write(&mut self, kind: Kind, at: usize, read: &[usize]) {
-        let (mut context, mut past) = (Siblings::default(), BTreeSet::new());
+        let mut context = Siblings::default();
+        let mut past = BTreeSet::new();
         for &place in read {
             if let Some(row) = &self.places[place].row {
                 context.merge(row);

@@ -37,7 +37,8 @@ fn down_the_columns(rule: &Rule, amounts: &[usize]) -> Vec<usize> {
     let partitions: usize = amounts.iter().sum();
     let starts: Vec<usize> = if rule.is_closed {
         let rows = amounts.iter().copied().max().unwrap_or(0).max(1);
-        let (length, longer) = (partitions / rows, partitions % rows);
+        let length = partitions / rows;
+        let longer = partitions % rows;
         (0..=rows).map(|row| row * length + row.min(longer)).collect()
     } else {
         let rows = partitions.div_ceil(rule.spread);

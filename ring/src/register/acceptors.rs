@@ -258,7 +258,8 @@ mod tests {
     #[test]
     fn only_an_acceptor_is_replaced_and_only_by_a_newcomer() {
         let formed = Acceptors::formed(stores(&[1, 2, 3]));
-        let (no, yes) = (StoreId(9), StoreId(2));
+        let no = StoreId(9);
+        let yes = StoreId(2);
         assert_eq!(formed.replaced(no, no, 2), Err(ReplaceError::NoAcceptor { store: no }));
         assert_eq!(formed.replaced(yes, yes, 2), Err(ReplaceError::AlreadyAcceptor { store: yes }));
     }

@@ -97,7 +97,8 @@ mod tests {
 
     #[test]
     fn two_reforms_of_one_generation_are_ordered_and_both_above_it() {
-        let (a, b) = (Generation::FIRST.next(ChangeId(1)), Generation::FIRST.next(ChangeId(2)));
+        let a = Generation::FIRST.next(ChangeId(1));
+        let b = Generation::FIRST.next(ChangeId(2));
         assert!(Generation::FIRST < a && a < b && b < a.next(ChangeId(0)));
     }
 }

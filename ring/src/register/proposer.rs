@@ -63,7 +63,8 @@ impl<V: RegisterValue> Proposer<V> {
     /// # Panics
     /// If there is not exactly one store per seed, because a subset could form a separate cluster.
     pub fn form(seeds: SeedList, stores: Stores, terms: ProposalParams) -> (Self, Vec<Step<V>>) {
-        let (addresses, found) = (seeds.as_slice().len(), stores.as_slice().len());
+        let addresses = seeds.as_slice().len();
+        let found = stores.as_slice().len();
         assert_eq!(addresses, found, "expected exactly one store per seed address");
         Self::begin(Goal::Form { seeds, stores }, None, terms)
     }
@@ -174,7 +175,8 @@ impl<V: RegisterValue> Proposer<V> {
 
     /// Ends the proposal at the caller's deadline.
     pub fn give_up(&mut self) -> Vec<Step<V>> {
-        let (attempts, may_have_applied) = (self.attempt, self.may_have_applied);
+        let attempts = self.attempt;
+        let may_have_applied = self.may_have_applied;
         self.fail(ProposeError::GivenUp { attempts, may_have_applied })
     }
 
@@ -201,7 +203,8 @@ impl<V: RegisterValue> Proposer<V> {
     /// Starts the prepare round of the next ballot.
     fn bid(&mut self) -> Vec<Step<V>> {
         if self.is_spent() {
-            let (attempts, may_have_applied) = (self.attempt, self.may_have_applied);
+            let attempts = self.attempt;
+            let may_have_applied = self.may_have_applied;
             let silent = self.phase.silent();
             return self.fail(ProposeError::NoAgreement { attempts, silent, may_have_applied });
         }
@@ -319,7 +322,8 @@ impl<V: RegisterValue> Proposer<V> {
         if !self.goal.voters(self.known.as_ref(), value).is_met(&round.yes) {
             return Vec::new();
         }
-        let (value, end) = (value.clone(), *end);
+        let value = value.clone();
+        let end = *end;
         match end {
             End::Done => self.finish(vec![Step::Chosen { value }]),
             End::Rejected => {

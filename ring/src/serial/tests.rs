@@ -96,7 +96,8 @@ impl Model {
 
     fn start_term(&mut self, step: &Step) -> Result<bool, &'static str> {
         self.counter += 1;
-        let (counter, host) = (self.counter, host(step.proposer));
+        let counter = self.counter;
+        let host = host(step.proposer);
         let ballot = Ballot { since: 0, counter, host, store: StoreId(0) };
         let mut promises = Vec::new();
         for at in reached(step.proposer, step.prepare).chain([step.proposer]) {
@@ -185,7 +186,8 @@ fn random_schedules_are_linearizable_only_with_recovery_and_cancelling() {
 #[test]
 fn a_release_keeps_open_proposals_and_those_of_other_terms() {
     let ballot = |counter| Ballot { since: 0, counter, host: host(0), store: StoreId(0) };
-    let (mut acceptor, mut progress) = (Acceptor::default(), Progress::default());
+    let mut acceptor = Acceptor::default();
+    let mut progress = Progress::default();
     let old = Proposal { ballot: ballot(1), sequence: 1, key: 9, value: () };
     acceptor.accept(old, true).unwrap();
     for key in 0..3 {

@@ -46,7 +46,8 @@ fn read_page<'s, T: Send + 's, I: Send + 's>(
     decode: Decode<T>,
     combine: Combine<T, I>,
 ) -> Items<'s, Change<I>> {
-    let (mut rows, mut partitions) = (BTreeMap::new(), BTreeMap::new());
+    let mut rows = BTreeMap::new();
+    let mut partitions = BTreeMap::new();
     let has_clustering = reader.key_len() > reader.partition_len();
     for event in page.events {
         let is_partial = event.kind == EventKind::RangeDelete || event.key.has_null();
@@ -58,7 +59,8 @@ fn read_page<'s, T: Send + 's, I: Send + 's>(
         };
         reads.entry(key.cells().to_vec()).or_insert_with(|| (key, Vec::new())).1.push(event);
     }
-    let (of_rows, of_partitions) = (Arc::clone(reader), Arc::clone(reader));
+    let of_rows = Arc::clone(reader);
+    let of_partitions = Arc::clone(reader);
     let rows = stream::iter(rows.into_values())
         .map(move |(key, events)| {
             let row = read_row(Arc::clone(&of_rows), key, decode);
@@ -119,7 +121,8 @@ async fn fetch_rows<'s, T>(
     let key_columns: Arc<[Column]> =
         answer.columns.iter().take(reader.key_len()).cloned().collect();
     let keys: Vec<Row> = answer.rows.iter().map(|row| row.prefix(&key_columns)).collect();
-    let (mut items, mut rows) = (Vec::new(), Vec::new());
+    let mut items = Vec::new();
+    let mut rows = Vec::new();
     for (key, row) in keys.iter().zip(answer.rows) {
         if key.has_null() {
             items.push(Latest::Statics { key: key.clone(), row });

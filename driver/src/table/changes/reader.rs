@@ -154,7 +154,8 @@ impl<'s> Reader<'s> {
         &self,
         query: &mut Query<'s>,
     ) -> Result<(QueryResult, Answer), TableError> {
-        let (mut backoff, mut attempts) = (Backoff::default(), 0);
+        let mut backoff = Backoff::default();
+        let mut attempts = 0;
         loop {
             attempts += 1;
             match self.attempt(query).await {
@@ -203,7 +204,8 @@ impl<'s> Reader<'s> {
 
     /// Begins a query again if a column that it names was renamed. Returns whether that was so.
     async fn follow_rename(&self, query: &mut Query<'s>) -> bool {
-        let (session, name) = (self.options.table.session, &self.statements.quoted_table);
+        let session = self.options.table.session;
+        let name = &self.statements.quoted_table;
         if let Ok((keyspace, name)) = full_name(name, None)
             && session.refresh().await.is_ok()
         {

@@ -53,7 +53,8 @@ fn ranges_are_written_as_they_were_in_format_1() {
 #[test]
 fn poisoned_values_are_written_as_they_were_in_format_1() {
     let bytes = golden(include_str!("../../../golden/cells_poisoned_1.hex"));
-    let (row, ranges) = (every_shape().encode(), every_step().encode());
+    let row = every_shape().encode();
+    let ranges = every_step().encode();
     let operands = [&b"not a row"[..], &row, &ranges, &[], b"neither"];
     assert_eq!(hex::encode(merge_encoded(None, operands)), hex::encode(&bytes));
     assert_eq!(Row::decode(&bytes.into()), Err(DecodeError::Poisoned));
@@ -155,9 +156,11 @@ fn non_canonical_row_encodings_are_refused() {
         bytes.extend_from_slice(rest);
         Row::decode(&sealed(&bytes)).map(|_| ())
     };
-    let (first, second) = (|| stamp(5, 1), || stamp(5, 2));
+    let first = || stamp(5, 1);
+    let second = || stamp(5, 2);
     // Column 7 with a null cell whose stamp index is 0 or 1.
-    let (null, later) = ([7, CELL, 0], [7, CELL, 4]);
+    let null = [7, CELL, 0];
+    let later = [7, CELL, 4];
     row(None, &[first()], &null).unwrap();
     row(None, &[first(), second()], &[7, CELL | RESET, 0, 1]).unwrap();
     for (refused, error) in [

@@ -18,7 +18,8 @@ fn damaged(mut bytes: Vec<u8>) -> Vec<u8> {
 
 #[test]
 fn readable_values_are_merged_as_rows_are() {
-    let (older, newer) = (one(at(1, 1), "old"), one(at(2, 1), "new"));
+    let older = one(at(1, 1), "old");
+    let newer = one(at(2, 1), "new");
     for (base, operand) in [(&older, &newer), (&newer, &older)] {
         let merged = merge_counted(Some(&base.encode()), [&operand.encode()[..]]);
         assert_eq!(merged, Merged { value: newer.encode(), unreadable: 0 });
@@ -28,7 +29,8 @@ fn readable_values_are_merged_as_rows_are() {
 
 #[test]
 fn unreadable_input_poisons_the_value_and_is_preserved() {
-    let (first, second) = (one(at(1, 1), "old"), one(at(2, 1), "new"));
+    let first = one(at(1, 1), "old");
+    let second = one(at(2, 1), "new");
     let spoilt = damaged(one(at(3, 1), "lost").encode());
     let operands = [first.encode(), spoilt.clone(), second.encode()];
     let merged = merge_counted(None, operands.iter().map(Vec::as_slice));
@@ -71,7 +73,8 @@ fn a_good_copy_merged_into_a_poisoned_value_keeps_what_was_readable() {
 fn values_of_two_kinds_under_one_key_poison_it() {
     let mut tombstone = Ranges::default();
     tombstone.cover(Bytes::new(), None, 5);
-    let (row, ranges) = (one(at(1, 1), "x").encode(), tombstone.encode());
+    let row = one(at(1, 1), "x").encode();
+    let ranges = tombstone.encode();
     let value = Bytes::from(merge_encoded(Some(&row), [&ranges[..]]));
     assert_eq!(Row::decode(&value), Err(DecodeError::Poisoned));
     assert_eq!(Ranges::decode(&value), Err(DecodeError::Poisoned));

@@ -91,7 +91,8 @@ fn a_row_without_marker_or_value_only_deletes() {
     row.reset(2, at(5, 1));
     row.set_element(2, Bytes::new(), at(5, 1), NEVER, None);
     assert!(row.is_removal());
-    let (mut marked, mut set) = (row.clone(), row.clone());
+    let mut marked = row.clone();
+    let mut set = row.clone();
     marked.mark(at(5, 1), Expiry::At(6));
     set.set(3, at(5, 1), NEVER, text(""));
     row.set_element(2, Bytes::new(), at(6, 1), NEVER, text(""));

@@ -101,8 +101,8 @@ impl Check<'_> {
             before.entry(author).and_modify(|earlier| *earlier |= others);
         }
         while !before.is_empty() {
-            let (rest, len) =
-                (before.keys().fold(0, |all, number| all | 1 << number), before.len());
+            let rest = before.keys().fold(0, |all, number| all | 1 << number);
+            let len = before.len();
             before.retain(|_, earlier| *earlier & rest != 0);
             if before.len() == len {
                 return Err("no order of the statements gives this row");

@@ -147,7 +147,8 @@ impl Run {
     pub(super) fn run(mut self) -> Result<usize, Broken> {
         for _ in 0..STEPS {
             self.now += 1;
-            let (node, other) = (self.random.below(3), self.random.below(3));
+            let node = self.random.below(3);
+            let other = self.random.below(3);
             match self.random.below(1_000) {
                 0..130 => self.begin(node),
                 130..400 => self.advance()?,
@@ -250,8 +251,10 @@ impl Run {
     }
 
     fn execute(&mut self, id: usize) -> Result<(), Broken> {
-        let (request, node) = (&self.requests[id], &self.nodes[self.requests[id].at]);
-        let (at, seen) = (request.at, node.pending.known | request.found.known);
+        let request = &self.requests[id];
+        let node = &self.nodes[self.requests[id].at];
+        let at = request.at;
+        let seen = node.pending.known | request.found.known;
         let is_repeated = request.statement.key.is_some_and(|key| {
             let is_in_row = self.takes(Shortcut::KeyAtAnyReplica) && self.has_key(seen, key);
             is_in_row || node.receipts.contains(&key)
@@ -274,7 +277,8 @@ impl Run {
 
     fn stamp(&mut self, id: usize, seen: Known) {
         let drops_cells = self.takes(Shortcut::VectorWithoutCells);
-        let (request, number) = (&mut self.requests[id], self.statements.len());
+        let request = &mut self.requests[id];
+        let number = self.statements.len();
         let node = &mut self.nodes[request.at];
         let mut found = request.found.row.clone();
         if drops_cells {
@@ -340,7 +344,8 @@ impl Run {
 
     fn check(&mut self, at: usize) -> Result<(), Broken> {
         let RowCopy { row, known } = &self.nodes[at].disk;
-        let (statements, authors) = (&self.statements[..], &self.authors);
+        let statements = &self.statements[..];
+        let authors = &self.authors;
         self.hidden += Check { row, known: *known, statements, authors }.run()?;
         // Each actor has at most one cell in each of four places, one shard, and three resets.
         if row.versions().len() > row.vector().len() * (5 + row.vector().len()) {

@@ -40,7 +40,8 @@ impl Statement {
             let is_delete = random.in_100(30);
             return if is_delete { Self { is_delete, ..none } } else { Self { delta, ..none } };
         }
-        let (scalar, element) = (SCALARS[random.below(2)], ELEMENTS[random.below(2)]);
+        let scalar = SCALARS[random.below(2)];
+        let element = ELEMENTS[random.below(2)];
         match random.below(7) {
             0 | 1 => Self { sets: SCALARS.map(|place| (place, random.in_100(75))).into(), ..none },
             2 => Self { sets: vec![(scalar, random.in_100(75))], ..none },

@@ -172,7 +172,8 @@ fn a_register_is_known_by_gossip_before_it_is_formed_again() {
 #[test]
 fn seeds_with_different_lists_form_nothing() {
     let listed = |names: [&str; 3]| SeedList::new(names.map(String::from)).unwrap();
-    let (ours, theirs) = (listed(["a", "b", "c"]), listed(["c", "d", "e"]));
+    let ours = listed(["a", "b", "c"]);
+    let theirs = listed(["c", "d", "e"]);
     let (mut proposer, steps) =
         Proposer::<Value>::form(ours.clone(), stores(&[1, 2, 3]), terms(100, 1, 2));
     let mut acceptor = Acceptor::new(store(3), theirs.clone(), AcceptorState::default(), None);

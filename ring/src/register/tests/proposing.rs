@@ -148,7 +148,8 @@ fn backoffs_are_jittered_and_bounded() {
         }
         rests
     };
-    let (one, other) = (rest(1), rest(2));
+    let one = rest(1);
+    let other = rest(2);
     assert_eq!((one.len(), other.len()), (30, 30));
     assert_ne!(one, other);
     assert!(one.iter().all(|rest| *rest <= RetrySchedule::default().rest_max));

@@ -190,7 +190,8 @@ impl World {
             Action::Restart(store) => {
                 self.faults.restarts -= 1;
                 let disk = &self.stores[&store];
-                let (state, cached) = (disk.synced.clone(), disk.cached.clone());
+                let state = disk.synced.clone();
+                let cached = disk.cached.clone();
                 let disk = Disk::shared(store, self.seats.len(), state, cached);
                 self.stores.insert(store, disk);
                 Ok(())
