@@ -113,6 +113,7 @@ impl<K: Ord, V> Acceptor<K, V> {
     /// # Errors
     /// The acceptor has already promised this ballot or a higher one.
     pub fn prepare(&mut self, ballot: Ballot) -> Result<(), Rejected> {
+        // `admit` accepts the promised ballot, but each ballot may be promised only once.
         if self.promised == Some(ballot) {
             return Err(Rejected(ballot));
         }
@@ -173,8 +174,10 @@ pub fn recover<K: Ord + Clone, V>(promises: Vec<Acceptor<K, V>>) -> Vec<Proposal
     let established = promises.iter().filter_map(|promise| promise.established).max();
     let mut proposals: Vec<_> =
         promises.into_iter().flat_map(|promise| promise.proposals).collect();
+    // An established term has recovered every earlier proposal that could have been chosen.
     proposals.retain(|proposal| Some(proposal.ballot) >= established);
     proposals.sort_by_key(Proposal::rank);
+    // The proposals are sorted by rank, so the latest one of each key is inserted last.
     let mut latest = BTreeMap::new();
     for proposal in proposals {
         latest.insert(proposal.key.clone(), proposal);

@@ -122,6 +122,7 @@ impl Tally {
                 continue;
             };
             let quota = u16::try_from(first + quota).ok();
+            // A node that is in both lists responds once, and that response counts for both.
             let known = self.voters.iter_mut().filter(|_| is_new).find(|voter| voter.host == host);
             if let Some(voter) = known {
                 voter.quotas[1] = quota;

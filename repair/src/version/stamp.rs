@@ -155,6 +155,7 @@ pub fn stamp_after<E: EpochSource, R: ActorRule>(
     let unwritten = Siblings::default();
     let before = local.unwrap_or(&unwritten);
     let known = local.map(Siblings::vector);
+    // If the vector covered a spared sibling that this row lacks, all replicas would delete it.
     if !write.spared.is_empty() && !before.vector().includes(&write.context) {
         return Err(StampError::MissingHistory);
     }
@@ -192,6 +193,7 @@ fn put<E: EpochSource, R: ActorRule>(
     let replaced = row.replace(write, own);
     let siblings = before.versions().len();
     let left = row.versions().len() + 1;
+    // A merge can take a row past the limits, so a write that does not grow it must still succeed.
     if left > write.limits.max && left > siblings {
         return Err(StampError::TooManySiblings { siblings });
     }
@@ -209,6 +211,7 @@ fn put<E: EpochSource, R: ActorRule>(
     if has_content {
         row.add(version);
     } else {
+        // The dot is recorded without a version, so that later contexts include this write.
         row.record(dot);
         row.remove_at(write.write_time);
     }
