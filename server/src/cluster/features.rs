@@ -86,6 +86,11 @@ impl Cluster {
         host == self.me || self.features.load().get(&host).is_some_and(|it| it.contains(feature))
     }
 
+    /// Whether the upgrade to this release is finished, so that no member runs the previous one.
+    pub fn is_upgraded(&self) -> bool {
+        self.snapshot().is_some_and(|now| self.all_support(&now.value, Feature::Release018))
+    }
+
     /// Whether all members of `value` are known to support a feature. A lost member may never
     /// announce anything again, so it counts only if it is known to lack the feature.
     pub fn all_support(&self, value: &ClusterMetadata, feature: Feature) -> bool {
