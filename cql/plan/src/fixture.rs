@@ -378,7 +378,7 @@ fn read_bytes(body: &mut Bytes) -> Option<Vec<u8>> {
 
 fn read_type(body: &mut Bytes) -> CqlType {
     match body.get_u16() {
-        0x05 => CqlType::counter(),
+        0x05 => CqlType::Counter,
         0x20 => CqlType::List(Box::new(read_type(body))),
         0x21 => {
             let key = Box::new(read_type(body));

@@ -350,7 +350,7 @@ impl Item {
 
     /// Returns the type in the result metadata.
     fn result_kind(&self, table: &Table) -> CqlType {
-        if self.is_counter(table) { CqlType::counter() } else { self.kind() }
+        if self.is_counter(table) { CqlType::Counter } else { self.kind() }
     }
 
     fn is_counter(&self, table: &Table) -> bool {
@@ -429,7 +429,7 @@ impl ResolvedSelector {
         if !is_counter {
             return self;
         }
-        Self { kind: CqlType::Bigint, of: ValueSource::Cast(Box::new(self), CqlType::counter()) }
+        Self { kind: CqlType::Bigint, of: ValueSource::Cast(Box::new(self), CqlType::Counter) }
     }
 
     /// Whether the selector or one of its operands matches `is_it`.

@@ -65,21 +65,14 @@ pub enum CqlType {
     Vector(Box<CqlType>, u16),
     /// A user-defined type: named, nullable fields.
     User(Box<UserType>),
+    /// A `bigint` that is changed only by increments. Only a column can have this type.
+    Counter,
 }
 
 impl CqlType {
-    /// Returns the type of a counter column, as the server describes it.
-    ///
-    /// Applications match on this enum without a wildcard, so it cannot gain a variant. A counter is
-    /// represented as a frozen `bigint`, which no schema can declare. Its values are those of a
-    /// `bigint`.
-    pub fn counter() -> Self {
-        Self::Frozen(Box::new(Self::Bigint))
-    }
-
-    /// Returns whether this is [`Self::counter`].
+    /// Returns whether this is [`Self::Counter`].
     pub fn is_counter(&self) -> bool {
-        matches!(self, Self::Frozen(inner) if **inner == Self::Bigint)
+        matches!(self, Self::Counter)
     }
 
     /// Returns the type's entry in the table of native types, if it has no parameters.
@@ -116,10 +109,12 @@ impl CqlType {
     /// The maximum number of elements in a vector.
     pub const DIMENSIONS_MAX: u16 = 8_192;
 
-    /// The type itself, without an outer `frozen<…>`.
+    /// Returns the type of the values: the type without an outer `frozen<…>`, or `bigint` for a
+    /// counter. Both say only how a column is written, so code that handles values matches on this.
     pub fn thawed(&self) -> &Self {
         match self {
             Self::Frozen(inner) => inner.thawed(),
+            Self::Counter => &Self::Bigint,
             other => other,
         }
     }
@@ -158,7 +153,7 @@ impl fmt::Display for CqlType {
             Self::List(of) => write!(f, "list<{of}>"),
             Self::Set(of) => write!(f, "set<{of}>"),
             Self::Map(key, value) => write!(f, "map<{key}, {value}>"),
-            counter if counter.is_counter() => f.write_str("counter"),
+            Self::Counter => f.write_str("counter"),
             Self::Frozen(inner) => write!(f, "frozen<{inner}>"),
             Self::Vector(of, len) => write!(f, "vector<{of}, {len}>"),
             Self::User(user) => write_name(f, &user.name),

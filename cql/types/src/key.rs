@@ -236,6 +236,7 @@ fn put(kind: &CqlType, value: &[u8], depth: usize, out: &mut Vec<u8>) -> Result<
         }
         CqlType::Ascii | CqlType::Text | CqlType::Blob | CqlType::Inet => encode_bytes(value, out),
         CqlType::Frozen(inner) => put(inner, value, depth + 1, out)?,
+        CqlType::Counter => put(kind.thawed(), value, depth, out)?,
         CqlType::List(of) | CqlType::Set(of) => put_elements(kind, (of, of), value, depth, out)?,
         CqlType::Map(key, of) => put_elements(kind, (key, of), value, depth, out)?,
         CqlType::Tinyint => out.push(fixed::<1>(kind, value)?[0] ^ SIGN_8),
@@ -376,6 +377,7 @@ fn take(
             }
         }
         CqlType::Frozen(inner) => take(inner, depth + 1, reader, out)?,
+        CqlType::Counter => take(kind.thawed(), depth, reader, out)?,
         CqlType::List(of) | CqlType::Set(of) => take_elements(kind, &[of], depth, reader, out)?,
         CqlType::Map(key, of) => take_elements(kind, &[key, of], depth, reader, out)?,
         CqlType::Tinyint => out.push(reader.take::<1>()?[0] ^ SIGN_8),

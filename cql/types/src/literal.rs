@@ -85,7 +85,7 @@ impl Value {
             CqlType::Timeuuid => {
                 parse_uuid(text).filter(|id| id.as_bytes()[6] >> 4 == 1).map(Self::Uuid)
             }
-            CqlType::Frozen(inner) => return Self::parse(inner, text),
+            CqlType::Frozen(_) | CqlType::Counter => return Self::parse(kind.thawed(), text),
             CqlType::Tinyint => parse_number(kind, text)?.map(Self::Tinyint),
             CqlType::Smallint => parse_number(kind, text)?.map(Self::Smallint),
             CqlType::Varint => large(kind, text, parse_varint(text))?.map(Self::Varint),

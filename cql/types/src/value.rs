@@ -244,7 +244,7 @@ fn validate_at(
         CqlType::Vector(of, _) => vector::elements(kind, bytes)
             .try_for_each(|element| validate_at(of, element?, depth + 1, omitted)),
         scalar if scalar.is_empty_value(bytes) => Ok(()),
-        scalar => validate_scalar(scalar, bytes),
+        scalar => validate_scalar(scalar.thawed(), bytes),
     }
 }
 
@@ -303,6 +303,7 @@ impl Value {
                 Self::Map(Self::decode_pairs(kind, (key, value), bytes, depth)?)
             }
             CqlType::Frozen(inner) => Self::decode_at(inner, bytes, depth + 1)?,
+            CqlType::Counter => Self::decode_at(kind.thawed(), bytes, depth)?,
             CqlType::Tinyint => Self::Tinyint(i8::from_be_bytes(fixed(kind, bytes)?)),
             CqlType::Smallint => Self::Smallint(i16::from_be_bytes(fixed(kind, bytes)?)),
             CqlType::Varint => Self::Varint(BigInt::from_signed_bytes_be(decimal::varint(bytes)?)),
@@ -389,6 +390,7 @@ impl Value {
         }
         match (kind, self) {
             (CqlType::Frozen(inner), _) => return self.encode_at(inner, depth + 1, out),
+            (CqlType::Counter, _) => return self.encode_at(kind.thawed(), depth, out),
             (CqlType::Text, Self::Text(text)) => out.extend_from_slice(text.as_bytes()),
             (CqlType::Ascii, Self::Text(text)) => {
                 out.extend_from_slice(ascii(text.as_bytes())?.as_bytes());

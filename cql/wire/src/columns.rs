@@ -121,7 +121,7 @@ fn put_type(out: &mut BytesMut, ty: &CqlType) {
             out.put_u16(0x22);
             put_type(out, of);
         }
-        counter if counter.is_counter() => out.put_u16(0x05),
+        CqlType::Counter => out.put_u16(0x05),
         CqlType::Frozen(inner) => put_type(out, inner),
         CqlType::User(user) => {
             out.put_u16(0x30);

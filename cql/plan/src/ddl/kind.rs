@@ -46,7 +46,7 @@ impl<'a> TypeResolver<'a> {
             TypeName::Other { text, .. }
                 if text.eq_ignore_ascii_case(COUNTER) && self.find(COUNTER).is_none() =>
             {
-                Ok(CqlType::counter())
+                Ok(CqlType::Counter)
             }
             kind => self.column_type(kind),
         }

@@ -71,7 +71,7 @@ fn value(kind: &CqlType) -> Value {
             let field = |(name, of): (&str, &CqlType)| (name.to_owned(), Some(value(of)));
             Value::User(user.fields().map(field).collect())
         }
-        CqlType::Frozen(inner) => value(inner),
+        CqlType::Frozen(_) | CqlType::Counter => value(kind.thawed()),
     }
 }
 

@@ -125,7 +125,7 @@ impl Resolver<'_, '_> {
                 return Ok(Named { item: Item::Each(shown), name });
             }
             TypeName::Other { .. } => {
-                return Err(PlanError::Cast { from: shown.kind, to: CqlType::counter() });
+                return Err(PlanError::Cast { from: shown.kind, to: CqlType::Counter });
             }
         };
         if !is_castable(&shown.kind, kind) {

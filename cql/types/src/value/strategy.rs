@@ -36,7 +36,7 @@ pub(crate) fn kind() -> impl Strategy<Value = CqlType> {
             (inner.clone(), 1..4_u16).prop_map(|(of, len)| CqlType::Vector(of, len)),
             inner.clone().prop_map(CqlType::List),
             inner.clone().prop_map(CqlType::Set),
-            inner.clone().prop_map(CqlType::Frozen).prop_filter("a counter", |it| !it.is_counter()),
+            inner.clone().prop_map(CqlType::Frozen),
             (inner.clone(), inner).prop_map(|(key, value)| CqlType::Map(key, value)),
         ]
         .prop_filter("a set of values with an order", has_keys)
@@ -98,7 +98,7 @@ pub(crate) fn value(kind: &CqlType) -> BoxedStrategy<Value> {
                 Value::Uuid(Uuid::from_bytes(bytes))
             })
             .boxed(),
-        CqlType::Frozen(inner) => value(inner),
+        CqlType::Frozen(_) | CqlType::Counter => value(kind.thawed()),
         CqlType::List(of) => prop::collection::vec(value(of), 0..4).prop_map(Value::List).boxed(),
         CqlType::Set(of) => prop::collection::vec(value(of), 0..4).prop_map(Value::Set).boxed(),
         CqlType::Map(key, of) => {

@@ -90,10 +90,7 @@ fn cql_type() -> impl Strategy<Value = CqlType> {
             prop::collection::vec(inner.clone(), 1..4).prop_map(CqlType::Tuple),
             inner.clone().prop_map(|of| CqlType::List(Box::new(of))),
             inner.clone().prop_map(|of| CqlType::Set(Box::new(of))),
-            inner.clone().prop_map(|of| match of {
-                CqlType::Bigint => of,
-                of => CqlType::Frozen(Box::new(of)),
-            }),
+            inner.clone().prop_map(|of| CqlType::Frozen(Box::new(of))),
             (inner.clone(), inner)
                 .prop_map(|(key, value)| CqlType::Map(Box::new(key), Box::new(value))),
         ]

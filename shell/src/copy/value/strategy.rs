@@ -110,6 +110,6 @@ fn value(kind: &CqlType) -> BoxedStrategy<Value> {
             let names = user.names.clone();
             fields.prop_map(move |of| Value::User(names.iter().cloned().zip(of).collect())).boxed()
         }
-        CqlType::Frozen(_) => unreachable!("a thawed type is not frozen"),
+        CqlType::Frozen(_) | CqlType::Counter => unreachable!("the type is thawed"),
     }
 }

@@ -125,7 +125,7 @@ impl Catalog {
     /// Returns `None` for a type that Starling lacks, or that uses an unresolved type.
     fn parse_type(&self, text: &str) -> Option<CqlType> {
         if text == "counter" && self.user_type(text).is_none() {
-            return Some(CqlType::counter());
+            return Some(CqlType::Counter);
         }
         // Starling sends the names of types to this driver without their quotes.
         let requote = |part: &str| {
