@@ -259,6 +259,10 @@ pub(super) fn canonical(kind: &CqlType) -> CqlType {
         }
         kind.parts_mut().into_iter().for_each(thaw);
     }
+    // The values of a counter are those of a `bigint`, but neither column takes the other's writes.
+    if kind.is_counter() {
+        return CqlType::Counter;
+    }
     let mut thawed = kind.clone();
     thaw(&mut thawed);
     let is_implied = matches!(thawed, CqlType::Tuple(_) | CqlType::Vector(..));
@@ -328,5 +332,16 @@ mod tests {
         ] {
             assert!(source.difference(&of(&columns)).unwrap().starts_with(expected), "{expected}");
         }
+    }
+
+    #[test]
+    fn a_counter_differs_from_a_bigint() {
+        let bigints = table(&["compound"], &[KEY, ("n", Place::Regular, "bigint")]);
+        let mut counters = table(&["compound"], &[KEY, ("n", Place::Regular, "counter")]);
+        counters.columns[1].kind = Some(CqlType::Counter);
+        assert_eq!(counters.difference(&counters), None);
+        let expected = "column n is bigint, but in the source counter";
+        assert_eq!(counters.difference(&bigints).as_deref(), Some(expected));
+        assert!(bigints.difference(&counters).is_some());
     }
 }
