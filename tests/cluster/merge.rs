@@ -2,6 +2,7 @@
 //!
 //! Replication factor 3, QUORUM unless a test says otherwise.
 
+mod as_bigint;
 mod backups;
 mod concurrent;
 mod increments;

@@ -19,6 +19,7 @@ impl CqlType {
                 of @ (Self::Tuple(_) | Self::Vector(..)) => return of.class(),
                 of => format!("FrozenType({})", of.class()),
             },
+            Self::Counter => "CounterColumnType".to_owned(),
             Self::Tuple(of) => format!("TupleType({})", all(of)),
             Self::Vector(of, len) => format!("VectorType({} , {len})", of.class()),
             Self::User(user) => {
@@ -59,6 +60,7 @@ mod tests {
         let kind = CqlType::Vector(Box::new(CqlType::Float), 3);
         for (kind, class) in [
             (kind, "VectorType(@FloatType , 3)"),
+            (CqlType::Counter, "CounterColumnType"),
             (user, "FrozenType(@UserType(ks,6162,78:@Int32Type))"),
         ] {
             assert_eq!(kind.class(), format!("{PACKAGE}{}", class.replace('@', PACKAGE)));

@@ -65,7 +65,8 @@ pub enum CqlType {
     Vector(Box<CqlType>, u16),
     /// A user-defined type: named, nullable fields.
     User(Box<UserType>),
-    /// A `bigint` that is changed only by increments. Only a column can have this type.
+    /// A `bigint` that is changed only by increments. Only a column can have this type. Its values
+    /// are [`Value::Bigint`](crate::Value::Bigint), and the driver reports it as [`Self::Bigint`].
     Counter,
 }
 
@@ -86,7 +87,7 @@ impl CqlType {
         bytes.is_empty() && self.thawed().native().is_some_and(|native| native.has_empty)
     }
 
-    /// Returns whether the type is numeric.
+    /// Returns whether the type is numeric. A counter is numeric only once it is [`Self::thawed`].
     pub fn is_number(&self) -> bool {
         matches!(
             self,

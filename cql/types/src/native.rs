@@ -45,7 +45,8 @@ pub enum LiteralForm {
 
 use LiteralForm::{Blob, Boolean, Duration, Float, Integer, Text, Uuid};
 
-/// All types without parameters, by name.
+/// All types without parameters, by name. `counter` is not listed, because these names are valid
+/// in any position, and only a column can be a counter.
 pub static NATIVES: [Native; 19] = [
     native(CqlType::Ascii, "ascii", 0x01, "AsciiType", &[Text]),
     native(CqlType::Bigint, "bigint", 0x02, "LongType", &[Integer]).of_bytes(8).or_empty(),

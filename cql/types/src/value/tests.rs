@@ -131,6 +131,25 @@ fn values_of_other_types_are_not_written() {
 }
 
 #[test]
+fn a_counter_has_the_values_of_a_bigint() {
+    let of_bytes = |kind: &CqlType, bytes: &[u8]| {
+        let mut comparable = Vec::new();
+        let compared = crate::key::encode_comparable(kind, bytes, &mut comparable);
+        let order = crate::Order::Ascending;
+        let restored = crate::key::decode_component(kind, order, &mut &comparable[..]);
+        let encoded = Value::decode(kind, bytes).map(|value| (value.encode(kind), value));
+        format!("{:?}", (validate(kind, bytes), encoded, compared, comparable, restored))
+    };
+    for bytes in [&[][..], &[0; 4], &[0; 8], &[0xFF; 8], &[0x80; 8], &[0; 9]] {
+        assert_eq!(of_bytes(&CqlType::Counter, bytes), of_bytes(&CqlType::Bigint, bytes));
+    }
+    for text in ["-7", "9223372036854775807", "9223372036854775808", "0.5", ""] {
+        assert_eq!(Value::parse(&CqlType::Counter, text), Value::parse(&CqlType::Bigint, text));
+    }
+    assert_eq!(Value::Int(1).encode(&CqlType::Counter), Value::Int(1).encode(&CqlType::Bigint));
+}
+
+#[test]
 fn depth_is_bounded() {
     let mut kind = CqlType::Int;
     for _ in 0..=CqlType::DEPTH_MAX {
