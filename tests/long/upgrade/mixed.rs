@@ -52,6 +52,40 @@ fn every_kind_of_request_works_beside_the_previous_release() -> Result<()> {
 }
 
 #[test]
+fn either_release_defines_and_uses_counters_through_the_other() -> Result<()> {
+    let (previous, _directory) = released(PREVIOUS)?;
+    let mut cluster = one_of_each(&previous)?;
+    cluster.define_app(2, &[])?;
+    // A node forwards its schema changes to the lowest acceptor, so the nodes swap their releases.
+    for round in 0..2 {
+        for (number, node) in cluster.nodes().iter().enumerate() {
+            let table = format!("app.t{round}_{number}");
+            let mut client = node.client()?;
+            client.run(&format!("CREATE TABLE {table} (k int PRIMARY KEY, n counter, v int)"))?;
+            client.run(&format!("ALTER TABLE {table} ADD m counter"))?;
+            cluster.wait_schema()?;
+            let update = format!("UPDATE {table} SET n = n + 1, m = m + 2 WHERE k = 0");
+            let select = format!("SELECT n, m FROM {table} WHERE n > ? ALLOW FILTERING");
+            let id = client.prepared_id(&select)?;
+            for mut other in cluster.clients::<2>()? {
+                other.run(&update)?;
+                assert_eq!(other.prepared_id(&select)?, id);
+            }
+            for mut other in cluster.clients::<2>()? {
+                let rows = other.rows(&select.replace('?', "1"))?;
+                assert_eq!(rows.types, [[0x05], [0x05]], "the protocol's code of a counter");
+                assert_eq!(rows.shown()?, ["2 | 4"]);
+            }
+        }
+        if round == 0 {
+            restart_with(&mut cluster, 1, &previous)?;
+            restart_with(&mut cluster, 0, &place::binary()?)?;
+        }
+    }
+    cluster.finish()
+}
+
+#[test]
 fn a_removal_that_the_previous_release_has_blocked_ends_as_advised() -> Result<()> {
     let (previous, _directory) = released(PREVIOUS)?;
     let builder = cluster_of(&previous).nodes(4).seeds(1).set("cluster.partitions=16");

@@ -136,7 +136,7 @@ fn a_counter_has_the_values_of_a_bigint() {
         let mut comparable = Vec::new();
         let compared = crate::key::encode_comparable(kind, bytes, &mut comparable);
         let order = crate::Order::Ascending;
-        let restored = crate::key::decode_component(kind, order, &mut &comparable[..]);
+        let restored = crate::key::decode_component(kind, order, &mut &comparable[1..]);
         let encoded = Value::decode(kind, bytes).map(|value| (value.encode(kind), value));
         format!("{:?}", (validate(kind, bytes), encoded, compared, comparable, restored))
     };
