@@ -15,6 +15,7 @@
 mod alone;
 pub mod clock_probes;
 pub mod gossip;
+mod legacy;
 pub mod liveness;
 mod lost_metadata;
 pub mod notary;
@@ -168,7 +169,7 @@ impl Membership {
         let mut was_ready = false;
         let mut has_joined = false;
         let mut is_weighed = false;
-        let mut asked_at = None;
+        let mut has_share = false;
         if self.cluster.snapshot().is_some_and(|it| it.member(self.cluster.me()).is_some()) {
             // Damage may have cost the record, and newer metadata may no longer list this node.
             self.note_joined().await;
@@ -211,7 +212,7 @@ impl Membership {
                 let starting_for = (!was_ready).then_some(membership);
                 needs_name =
                     Box::pin(self.follow_replacement(&mut predecessor, starting_for)).await;
-                self.ask_for_share(&mut asked_at).await;
+                has_share = has_share || self.ask_for_share().await;
                 is_weighed = is_weighed || self.ask_for_weight().await;
                 is_accepted = is_accepted || self.forget_lone_writes().await;
             }
@@ -596,28 +597,6 @@ impl Membership {
              keep this directory: it may hold the only copy of writes at ONE"
                 .to_owned()
         })
-    }
-
-    /// Requests a share of the ring if this member should have one but does not. The first release
-    /// gave no ring partitions to nodes that joined after the first keyspace was created.
-    async fn ask_for_share(&self, asked_at: &mut Option<Instant>) {
-        let me = self.cluster.me();
-        let now = self.clock.now();
-        let Some(snapshot) = self.cluster.snapshot() else { return };
-        let value = &snapshot.value;
-        let Some(member) = value.member(me) else { return };
-        if !value.lacks_share(me) {
-            return;
-        }
-        if asked_at.is_none_or(|at| now.saturating_duration_since(at) >= LOOK_PAUSE) {
-            *asked_at = Some(now);
-            let change = MetadataChange::Join(member.clone());
-            let proposal =
-                self.proposals.propose_replacing(member.clone(), change, now + PROPOSE_WAIT);
-            if let Err(error) = proposal.await {
-                tracing::info!(%error, "this node owns no partitions yet");
-            }
-        }
     }
 
     /// Proposes this node's weight if the metadata has a different one. Returns `false` if the

@@ -37,6 +37,7 @@ pub mod hint_targets;
 pub mod identity;
 pub mod index;
 pub mod journal;
+mod legacy;
 pub mod loss;
 pub mod marks;
 mod merge;

@@ -7,7 +7,7 @@
 
 use std::fs::{self, DirBuilder, File, OpenOptions, TryLockError};
 use std::io::{self, Read, Seek, Write};
-use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{FallocateFlags, fallocate};
@@ -91,7 +91,9 @@ impl DataDirectory {
             }
             Err(TryLockError::Error(error)) => return Err(refused(error)),
         }
-        close_rows_to_others(path);
+        for rows in fs::read_dir(path).into_iter().flatten().flatten().filter(has_rows_name) {
+            super::legacy::close_to_others(&rows.path());
+        }
         Ok(Self { path: path.to_owned(), _lock: file })
     }
 
@@ -153,21 +155,6 @@ pub(crate) fn keep_space_for_next_start(home: &Path, free_bytes: u64) -> bool {
 pub(super) fn create_private(path: &Path) -> io::Result<()> {
     path.parent().map_or(Ok(()), fs::create_dir_all)?;
     DirBuilder::new().recursive(true).mode(0o700).create(path)
-}
-
-/// Removes other users' access to the rows. Earlier releases created them readable by everyone. The
-/// group's access and the mode of the data directory itself are the operator's choice.
-fn close_rows_to_others(home: &Path) {
-    for entry in fs::read_dir(home).into_iter().flatten().flatten().filter(has_rows_name) {
-        let path = entry.path();
-        let mode = fs::metadata(&path).map_or(0, |metadata| metadata.permissions().mode());
-        if mode & 0o007 != 0
-            && let Err(error) =
-                fs::set_permissions(&path, fs::Permissions::from_mode(mode & 0o7770))
-        {
-            tracing::warn!(%error, "every user of the machine can read {}", path.display());
-        }
-    }
 }
 
 /// Whether an entry is named like the engine's directory, or like a copy that a salvage has made.
@@ -263,6 +250,8 @@ fn unsynced(error: &io::Error, path: &Path) -> EngineError {
 
 #[cfg(test)]
 mod tests {
+    use std::os::unix::fs::PermissionsExt as _;
+
     use super::*;
     use crate::fixture::file_names;
 

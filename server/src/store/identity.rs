@@ -330,8 +330,7 @@ impl Identity {
         if runs.follows_unlisted() {
             // The journal lacks the writes of that run.
             batch.delete(Family::Local, super::journal::TRUST);
-            // Release 0.1.4 has saved its own journal under this key. Nothing reads it.
-            batch.delete(Family::Local, "journal/1");
+            super::legacy::delete_saved_journal(&mut batch);
         }
         let identity = Self { files, current, counter, runs, is_closed: start.drops_old_rows };
         identity.persist(engine, current, batch)?;

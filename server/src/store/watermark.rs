@@ -15,8 +15,6 @@
 //!
 //! ```text
 //! "SWM3", sequence u64, manifest (number u64, length u64, crc32 u32), crc32 u32 of the above
-//! "SWM2", sequence u64, number u64, length u64, crc32 u32      still read, no longer written
-//! "SWM1", sequence u64, crc32 u32                              still read, no longer written
 //! sequence u64::MAX: damaged    u64::MAX - 1: salvaged
 //! ```
 
@@ -29,11 +27,10 @@ use bytes::{Buf as _, BufMut as _};
 
 use super::directory::{read_small, replace};
 use super::engine::{EngineError, Recovery};
+use super::legacy;
 
 const NAME: &str = "WATERMARK";
 const MAGIC: &[u8; 4] = b"SWM3";
-/// Older formats, which have no manifest checksum.
-const OLD_MAGICS: [&[u8; 4]; 2] = [b"SWM2", b"SWM1"];
 const NOTE_BYTES: usize = 4 + 8 + 8 + 8 + 4 + 4;
 const CONDEMNED: u64 = u64::MAX;
 /// Marks the WAL of a store that was salvaged from a damaged one.
@@ -67,7 +64,7 @@ impl Watermark {
     /// without a readable watermark is marked as damaged.
     pub(super) fn open(directory: &Path, is_new: bool) -> Result<Self, EngineError> {
         let found = read_small(&directory.join(NAME))?;
-        let (synced, manifest) = match found.as_deref().map(decode) {
+        let (synced, manifest) = match found.as_deref().map(decode_any) {
             Some(Some(note)) => note,
             None if is_new => (0, ManifestMark::default()),
             None | Some(None) => (CONDEMNED, ManifestMark::default()),
@@ -242,13 +239,14 @@ fn encode(synced: u64, manifest: ManifestMark) -> Vec<u8> {
     note
 }
 
+fn decode_any(note: &[u8]) -> Option<(u64, ManifestMark)> {
+    decode(note).or_else(|| Some((legacy::watermark_sequence(note)?, ManifestMark::default())))
+}
+
 fn decode(note: &[u8]) -> Option<(u64, ManifestMark)> {
     let body = repair::unseal(note).ok()?;
     let (magic, mut numbers) = body.split_first_chunk::<4>()?;
     let synced = numbers.try_get_u64().ok()?;
-    if OLD_MAGICS.contains(&magic) {
-        return Some((synced, ManifestMark::default()));
-    }
     let number = numbers.try_get_u64().ok()?;
     let len = numbers.try_get_u64().ok()?;
     let manifest = ManifestMark { number, len, checksum: numbers.try_get_u32().ok()? };
