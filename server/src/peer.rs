@@ -13,6 +13,8 @@ mod call;
 mod codec;
 mod compression;
 mod counters;
+mod forwarded;
+pub mod legacy;
 mod link;
 mod listen;
 mod message;
@@ -25,6 +27,7 @@ pub use call::{Call, CallFailure, Peers, decode, encode};
 pub use codec::{CodecError, Frame};
 pub use compression::CompressionPolicy;
 pub use counters::PeerCounters;
+pub use forwarded::{ForwardedChange, ForwardedWrite, VersionedChange};
 pub use link::{CallError, OnReply, PeerReply};
 pub use listen::{Answers, Handler, HandlerStart, Listener};
 pub use message::{

@@ -39,7 +39,7 @@ use crate::membership::notary::Notary;
 use crate::membership::witness::Witness;
 use crate::peer::{
     Answers, Body, Call, Class, Handler, HandlerStart, Hello, PeerAnswer, PeerRequest, Peers,
-    ReceivedRequest, Refusal, encode,
+    ReceivedRequest, Refusal, decode, encode, legacy,
 };
 use crate::register::{MetadataCache, Proposals};
 use crate::replica::{Replica, WriteFailure};
@@ -204,7 +204,7 @@ impl PeerHandler {
         if received.epoch > self.cluster.epoch() {
             let deadline = self.clock.now() + Duration::from_millis(received.wait_ms.into());
             self.metadata_cache.catch_up(from.internode, received.epoch, deadline).await;
-            if matches!(received.request, PeerRequest::Write { .. }) {
+            if received.request.is_write() {
                 // The write must not be stamped after its sender has reported a timeout.
                 let left = deadline.saturating_duration_since(self.clock.now());
                 received.wait_ms = left.as_millis().try_into().unwrap_or(received.wait_ms);
@@ -244,7 +244,11 @@ impl PeerHandler {
                 Ok(verdict(self.notary.approve(from.host, number)))
             }
             PeerRequest::Write { level, as_stand_in } => {
-                self.write(received.body, level, as_stand_in, wait, received.trace).await
+                self.write(decode(&received.body)?, level, as_stand_in, wait, received.trace).await
+            }
+            PeerRequest::LegacyWrite { level, as_stand_in } => {
+                let write = legacy::decode_write(received.body).ok_or(Refusal::Damaged)?;
+                self.write(write, level, as_stand_in, wait, received.trace).await
             }
             PeerRequest::ReadRow { .. }
             | PeerRequest::ReadNewer { .. }
@@ -370,6 +374,7 @@ fn is_open_to_outsiders(request: &PeerRequest) -> bool {
 fn needs_membership(request: &PeerRequest) -> bool {
     match request {
         PeerRequest::Write { .. }
+        | PeerRequest::LegacyWrite { .. }
         | PeerRequest::Apply { .. }
         | PeerRequest::ReadRow { .. }
         | PeerRequest::ReadNewer { .. }
@@ -435,7 +440,7 @@ fn needs_membership(request: &PeerRequest) -> bool {
 fn work(received: &ReceivedRequest) -> String {
     let bytes = received.body.len();
     match &received.request {
-        PeerRequest::Write { level, .. } => {
+        PeerRequest::Write { level, .. } | PeerRequest::LegacyWrite { level, .. } => {
             format!("a write to be stamped at {level}, {bytes} bytes")
         }
         PeerRequest::Apply { .. } | PeerRequest::ApplyOther { .. } => {

@@ -276,9 +276,11 @@ impl<H: Handler> InboundConnection<H> {
                 return;
             }
         };
-        let met = match request {
-            PeerRequest::Write { .. } | PeerRequest::Conditional => self.writes.meet(id),
-            _ => WriteStatus::First,
+        let is_write = request.is_write();
+        let met = if is_write || request == PeerRequest::Conditional {
+            self.writes.meet(id)
+        } else {
+            WriteStatus::First
         };
         match met {
             WriteStatus::First => {}
@@ -286,7 +288,6 @@ impl<H: Handler> InboundConnection<H> {
             WriteStatus::Answered((answer, body)) => return self.answer(id, answer, body, &trace),
         }
         let len = body.len();
-        let is_write = matches!(request, PeerRequest::Write { .. });
         let wait_ms = wait_ms.saturating_sub(if is_write { self.backlog.delay_ms() } else { 0 });
         let received = ReceivedRequest { id, epoch, wait_ms, request, body, trace: trace.clone() };
         let received = match self.handler.begin(&self.from, received, &self.answers) {

@@ -100,9 +100,8 @@ pub enum PeerRequest {
     },
     /// A heartbeat, which has no response. Body: the gossip message.
     Gossip,
-    /// Forwards a write to one CQL partition to a replica, which coordinates it. Body: a
-    /// `RowList` of keys and their changes.
-    Write {
+    /// Like [`PeerRequest::Write`], until the cluster is upgraded. Body: see [`super::legacy`].
+    LegacyWrite {
         /// The client's consistency level.
         level: Consistency,
         /// Whether all replicas are down and the receiver is their first stand-in.
@@ -350,6 +349,14 @@ pub enum PeerRequest {
     },
     /// Reads the wall clock. The response is [`PeerAnswer::Pong`], with the microseconds.
     ReadClock,
+    /// Forwards a write to one CQL partition to a replica, which coordinates it. Body: a
+    /// [`ForwardedWrite`](super::ForwardedWrite).
+    Write {
+        /// The client's consistency level.
+        level: Consistency,
+        /// Whether all replicas are down and the receiver is their first stand-in.
+        as_stand_in: bool,
+    },
 }
 
 /// The parameter of [`PeerRequest::Turn`].
@@ -662,6 +669,11 @@ impl PeerRequest {
             }
             request => request,
         }
+    }
+
+    /// Whether this forwards a write that the receiver stamps.
+    pub fn is_write(&self) -> bool {
+        matches!(self, Self::Write { .. } | Self::LegacyWrite { .. })
     }
 
     /// Whether this reads a row or a page within the ordinary memory limit.

@@ -22,7 +22,7 @@ use types::Consistency;
 
 use super::*;
 use crate::clock::SystemClock;
-use crate::coord::write::drive::forward::{ForwardedRow, forwarded_body, read_forwarded};
+use crate::coord::write::drive::forward::{ForwardedRow, read_forwarded, to_forwarded};
 use crate::coord::{
     AckCount, PageForm, ReadError, WriteError, WriteResult, WrittenRow, page_answer,
 };
@@ -93,7 +93,7 @@ impl Handler for Peer {
             }
         }
         match received.request {
-            PeerRequest::Write { .. } => {}
+            PeerRequest::Write { .. } | PeerRequest::LegacyWrite { .. } => {}
             PeerRequest::ReadNewer { .. } => return Some(self.newer_rows(&received.body)),
             PeerRequest::ReadRow { digest, .. } => {
                 if digest {
@@ -130,7 +130,8 @@ impl Handler for Peer {
         let row = Siblings::default().encode().into();
         let outcome =
             ForwardedRow { row, replaced: 7, has_equal_sibling: false, is_crowded: false };
-        let outcome = Ok::<_, WriteError>((vec![outcome], AckCount::default()));
+        let warnings = repair::version::WriteWarnings::default();
+        let outcome = Ok::<_, WriteError>((vec![outcome], AckCount::default(), warnings));
         Some((PeerAnswer::Written, Body::from_iter([encode(&outcome)])))
     }
 
@@ -274,11 +275,11 @@ impl Restarted {
 
     /// Executes a write that the first peer has forwarded.
     async fn receive(&self, wait: Duration) -> Result<Bytes, Refusal> {
-        let rows = RowList::read(forwarded_body(&self.write())).unwrap();
+        let rows = to_forwarded(&self.write()).changes;
         let placed = |(key, body)| (Arc::clone(&self.table), RowKey::read(key).unwrap(), body);
         let changes = rows.into_iter().map(placed).collect();
         let limits = SiblingLimits::default();
-        self.coordinator.write_forwarded(changes, Consistency::One, wait, limits).await
+        self.coordinator.write_forwarded(changes, false, Consistency::One, wait, limits).await
     }
 
     /// How many writes were forwarded to each peer.

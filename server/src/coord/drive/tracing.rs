@@ -156,7 +156,7 @@ fn asked(request: &PeerRequest) -> &'static str {
         PeerRequest::EvaluateRange { .. } => "Asking to filter a range of rows:",
         PeerRequest::SkipDead { .. } => "Asking for a digest of dead rows:",
         PeerRequest::ReadLarge { .. } => "Asking for large rows:",
-        PeerRequest::Write { .. } => "Forwarding the write to be stamped:",
+        request if request.is_write() => "Forwarding the write to be stamped:",
         PeerRequest::Apply { as_stand_in: true, .. } => "Sending rows to a stand-in:",
         PeerRequest::Apply { .. } | PeerRequest::ApplyOther { .. } => "Sending rows:",
         PeerRequest::ApplyRelayed(apply) => match apply.role {

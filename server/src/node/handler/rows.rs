@@ -18,7 +18,9 @@ use crate::cluster::Cluster;
 use crate::faults::plant;
 use crate::memory::Permit;
 use crate::node::table_epoch::current_table;
-use crate::peer::{Body, Class, PeerAnswer, Refusal, RelayRole, RelayedApply, RowList};
+use crate::peer::{
+    Body, Class, ForwardedWrite, PeerAnswer, Refusal, RelayRole, RelayedApply, RowList,
+};
 use crate::replica::Missed;
 use crate::trace::Trace;
 
@@ -110,23 +112,24 @@ impl PeerHandler {
     /// Coordinates a write that another node has forwarded.
     pub(super) async fn write(
         &self,
-        body: Bytes,
+        write: ForwardedWrite,
         level: Consistency,
         as_stand_in: bool,
         wait: Duration,
         trace: Trace,
     ) -> Outcome {
-        let rows = RowList::read(body).ok_or(Refusal::Damaged)?;
+        let ForwardedWrite { changes, is_divisible } = write;
         let placed =
             |(key, change)| self.row(key, as_stand_in).map(|(key, table)| (table, key, change));
-        let changes = rows.into_iter().map(placed).collect::<Result<Vec<_>, _>>()?;
+        let changes = changes.into_iter().map(placed).collect::<Result<Vec<_>, _>>()?;
         let table_epochs = table_epochs(changes.iter().map(|(_, key, _)| key));
         let traced = trace.is_on().then(|| self.coordinator.tracing(trace));
         let coordinator = traced.as_ref().unwrap_or(&self.coordinator);
         // A refusal makes the sender repeat the write, also in the tables that were not truncated.
         let would_count_twice =
             table_epochs.len() > 1 && changes.iter().any(|(it, ..)| it.conflict.has_counters());
-        let written = coordinator.write_forwarded(changes, level, wait, self.limits).await?;
+        let written =
+            coordinator.write_forwarded(changes, is_divisible, level, wait, self.limits).await?;
         if !would_count_twice {
             still_current(&self.cluster, &table_epochs)?;
         }

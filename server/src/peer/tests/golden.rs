@@ -77,7 +77,7 @@ fn requests_keep_their_bytes() {
         (R::Propose, ""),
         (R::HighestEpoch { store: StoreId(7) }, "07"),
         (R::Gossip, ""),
-        (R::Write { level, as_stand_in: true }, "04 01"),
+        (R::LegacyWrite { level, as_stand_in: true }, "04 01"),
         (R::Apply { created_us, missed: vec![host], as_stand_in: true }, "08 01 ID 01"),
         (R::ReadRow { as_stand_in: false, digest: true }, "00 01"),
         (R::ReadRange(range), "01 02 01 06 04 05 01 00 00"),
@@ -141,6 +141,7 @@ fn requests_keep_their_bytes() {
         (R::PurgeStretches { created_us }, "08"),
         (R::SkipDead { range, now_us: 3 }, "01 02 01 06 04 05 01 00 00 06"),
         (R::ReadClock, ""),
+        (R::Write { level, as_stand_in: true }, "04 01"),
     ]);
 }
 

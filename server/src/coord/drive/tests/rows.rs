@@ -108,12 +108,13 @@ async fn a_forwarded_write_round_trips_through_its_encoding() {
         checked.is_strict = true;
     }
     let tables = [&restarted.table, &restarted.table, &restarted.cells];
-    let rows = RowList::read(forwarded_body(&write)).unwrap();
-    let placed = |((key, body), table): ((Bytes, Bytes), &Arc<Table>)| {
+    let body = encode(&to_forwarded(&write));
+    let rows = crate::peer::decode::<crate::peer::ForwardedWrite>(&body).unwrap().changes;
+    let placed = |((key, body), table): ((Bytes, _), &Arc<Table>)| {
         (Arc::clone(table), RowKey::read(key).unwrap(), body)
     };
     let changes: Vec<_> = rows.into_iter().zip(tables).map(placed).collect();
-    let read = |changes| read_forwarded(changes, write.level, SiblingLimits::default());
+    let read = |changes| read_forwarded(changes, false, write.level, SiblingLimits::default());
     assert_eq!(format!("{:?}", read(changes.clone()).unwrap()), format!("{write:?}"));
     let mut elsewhere = changes;
     elsewhere[1].1 = RowKey::new(restarted.table.table_epoch(), Token::new(1), b"k", b"b");

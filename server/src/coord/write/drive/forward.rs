@@ -7,10 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use repair::version::{
-    CausalContext, Change, Guard, Origin, SiblingLimits, Siblings, VersionVector, Write,
-    WriteWarnings,
-};
+use repair::version::{Change, Origin, SiblingLimits, Siblings, Write, WriteWarnings};
 use ring::HostId;
 use schema::{PartitionWrite, ReplicaMutation, RowChange, RowKey, Table};
 use serde::{Deserialize, Serialize};
@@ -26,42 +23,14 @@ use crate::coord::placement::drive::replica_plan::ReplicaPlan;
 use crate::coord::read::gather::Hosts;
 use crate::coord::write::{RowState, WriteResult, WrittenRow};
 use crate::faults::plant;
-use crate::peer::{Body, CallError, PeerAnswer, PeerRequest, Refusal, RowList, encode};
+use crate::peer::{
+    Body, CallError, ForwardedChange, ForwardedWrite, PeerAnswer, PeerRequest, Refusal,
+    VersionedChange, decode, encode, legacy,
+};
 
 /// The receiver shortens its timeout by 1/20, so that the sender still learns how many replicas
 /// acknowledged a write that timed out.
 const ANSWER_EARLY_DIVISOR: u32 = 20;
-
-/// The byte before each change of a divisible write. No [`ForwardedChange`] begins with it.
-const DIVISIBLE: u8 = 0x7F;
-
-/// The internode encoding of one row's change. It is sent together with the row's key.
-///
-/// The [`Origin`] and its clock follow it in a merge table, and the spared dots in a siblings
-/// table.
-#[derive(Serialize, Deserialize)]
-enum ForwardedChange {
-    Versioned {
-        context: VersionVector,
-        change: Change,
-        now: i64,
-        write_time: i64,
-        reads_first: bool,
-    },
-    Cells {
-        operand: Bytes,
-    },
-    /// A guarded or strict write, which has no context. It needs
-    /// [`Feature::Release018`](crate::cluster::Feature::Release018).
-    Checked {
-        change: Change,
-        now: i64,
-        write_time: i64,
-        reads_first: bool,
-        guard: Guard,
-        is_strict: bool,
-    },
-}
 
 /// The internode encoding of a [`WrittenRow`].
 #[derive(Serialize, Deserialize)]
@@ -80,12 +49,13 @@ impl Coordinator {
     /// [`Refusal`] if nothing was written, so that the sender may try another replica.
     pub async fn write_forwarded(
         &self,
-        changes: Vec<(Arc<Table>, RowKey, Bytes)>,
+        changes: Vec<(Arc<Table>, RowKey, ForwardedChange)>,
+        is_divisible: bool,
         level: Consistency,
         wait: Duration,
         limits: SiblingLimits,
     ) -> Result<Bytes, Refusal> {
-        let write = read_forwarded(changes, level, limits).ok_or(Refusal::Damaged)?;
+        let write = read_forwarded(changes, is_divisible, level, limits).ok_or(Refusal::Damaged)?;
         let deadline = self.clock.now() + wait - wait / ANSWER_EARLY_DIVISOR;
         let outcome = match self.plan_write(&write) {
             Ok(plan) if !plan.may_stamp(self.cluster.me()) => {
@@ -154,13 +124,15 @@ impl Coordinator {
         mut refusal: WriteError,
         deadline: Instant,
     ) -> Option<Result<WriteResult, WriteError>> {
-        let mut body = forwarded_body(write);
-        plant!(self.faults, EraseUnset, body = forwarded_body(&without_upserts(write)));
+        let mut forwarded = to_forwarded(write);
+        plant!(self.faults, EraseUnset, forwarded = to_forwarded(&without_upserts(write)));
+        let stand_in = plan.first_stand_in();
+        let (request, body) = self.forward_request(&forwarded, write.level, stand_in.is_some());
+        // The write may be large, and the body is a copy.
+        drop(forwarded);
         if body.len() > self.size_max(plan, write) {
             return Some(Err(WriteError::TooLarge));
         }
-        let stand_in = plan.first_stand_in();
-        let as_stand_in = stand_in.is_some();
         let stampers = self.stampers(plan).into_iter();
         let key_replica = write.idempotency_key().map(|key| self.host_of_key(plan, key.store).ok());
         let targets =
@@ -172,9 +144,8 @@ impl Coordinator {
             if stays_near && key_replica.is_none() && self.changes_level(plan, to) {
                 break;
             }
-            let request = PeerRequest::Write { level: write.level, as_stand_in };
             let body = Body::from_iter([body.clone()]);
-            let reply = match self.call(plan, to, request, body, deadline).await {
+            let reply = match self.call(plan, to, request.clone(), body, deadline).await {
                 Ok(reply) => reply,
                 Err(CallError::NotSent { why, .. }) => {
                     tracing::debug!(%to, %why, "could not forward a write to a replica");
@@ -212,6 +183,21 @@ impl Coordinator {
         }
         Some(Err(refusal))
     }
+
+    /// Returns the request that forwards a write, and its body.
+    fn forward_request(
+        &self,
+        write: &ForwardedWrite,
+        level: Consistency,
+        as_stand_in: bool,
+    ) -> (PeerRequest, Bytes) {
+        if !self.cluster.is_upgraded()
+            && let Some(body) = legacy::encode_write(write)
+        {
+            return (PeerRequest::LegacyWrite { level, as_stand_in }, body);
+        }
+        (PeerRequest::Write { level, as_stand_in }, encode(write))
+    }
 }
 
 impl From<WrittenRow> for ForwardedRow {
@@ -240,110 +226,85 @@ fn without_upserts(write: &PartitionWrite) -> PartitionWrite {
     rewritten
 }
 
-/// Encodes a write as a list of keys and their changes.
-pub(in crate::coord) fn forwarded_body(write: &PartitionWrite) -> Bytes {
-    let mut rows = RowList::default();
-    for change in &write.changes {
-        let forwarded = match &change.change {
-            ReplicaMutation::Versioned { write, .. }
-                if write.is_strict || write.guard != Guard::Off =>
-            {
-                ForwardedChange::Checked {
+/// Converts a write to the form in which it travels.
+pub(in crate::coord) fn to_forwarded(write: &PartitionWrite) -> ForwardedWrite {
+    let changes = write.changes.iter().map(|row| {
+        let change = match &row.change {
+            ReplicaMutation::Versioned { write, .. } => {
+                let origin = row.change.cell_write().and_then(|cells| cells.origin);
+                ForwardedChange::Versioned(VersionedChange {
+                    context: write.context.clone(),
+                    spared: write.spared.clone(),
                     change: write.change.clone(),
+                    origin: origin.map(|origin| (origin, origin.clock)),
                     now: write.now,
                     write_time: write.write_time,
-                    reads_first: change.reads_first,
+                    reads_first: row.reads_first,
                     guard: write.guard.clone(),
                     is_strict: write.is_strict,
-                }
+                })
             }
-            ReplicaMutation::Versioned { write, .. } => ForwardedChange::Versioned {
-                context: write.context.clone(),
-                change: write.change.clone(),
-                now: write.now,
-                write_time: write.write_time,
-                reads_first: change.reads_first,
-            },
-            ReplicaMutation::Cells { operand, .. } => {
-                ForwardedChange::Cells { operand: operand.clone() }
-            }
+            ReplicaMutation::Cells { operand, .. } => ForwardedChange::Cells(operand.clone()),
         };
-        let origin = change.change.cell_write().and_then(|cells| cells.origin);
-        let forwarded = match (origin, &change.change) {
-            (Some(origin), _) => postcard::to_stdvec(&(forwarded, origin, origin.clock)),
-            (None, ReplicaMutation::Versioned { write, .. }) if !write.spared.is_empty() => {
-                postcard::to_stdvec(&(
-                    forwarded,
-                    CausalContext::encode(&write.context, &write.spared),
-                ))
-            }
-            _ => postcard::to_stdvec(&forwarded),
-        };
-        let mut forwarded = forwarded.expect("serializing a write cannot fail");
-        if write.is_divisible {
-            forwarded.insert(0, DIVISIBLE);
-        }
-        rows.push(change.change.key(), &forwarded);
-    }
-    rows.into_body()
+        (row.change.key().clone(), change)
+    });
+    ForwardedWrite { changes: changes.collect(), is_divisible: write.is_divisible }
 }
 
-/// Decodes a forwarded write. Returns `None` if it is malformed or spans several tokens or
+/// Converts a forwarded write back. Returns `None` if it is empty, or spans several tokens or
 /// keyspaces.
 pub(in crate::coord) fn read_forwarded(
-    changes: Vec<(Arc<Table>, RowKey, Bytes)>,
+    changes: Vec<(Arc<Table>, RowKey, ForwardedChange)>,
+    is_divisible: bool,
     level: Consistency,
     limits: SiblingLimits,
 ) -> Option<PartitionWrite> {
-    let (first_table, first_key, first_body) = changes.first()?;
-    let is_divisible = first_body.starts_with(&[DIVISIBLE]);
-    let keyspace = first_table.keyspace.clone();
+    let (first_table, first_key, _) = changes.first()?;
     let token = first_key.token();
-    let read = |(table, key, body): (Arc<Table>, RowKey, Bytes)| {
-        if table.keyspace != keyspace || key.token() != token {
-            return None;
-        }
-        let body = body.strip_prefix(&[DIVISIBLE]).unwrap_or(&body);
-        let (forwarded, rest) = postcard::take_from_bytes(body).ok()?;
-        let (mut write, reads_first) = match forwarded {
-            ForwardedChange::Versioned { context, change, now, write_time, reads_first } => {
-                (Write { context, now, limits, ..Write::blind(change, write_time) }, reads_first)
-            }
-            ForwardedChange::Checked { change, now, write_time, reads_first, guard, is_strict } => {
-                let blind = Write::blind(change, write_time);
-                (Write { now, limits, guard, is_strict, ..blind }, reads_first)
-            }
-            ForwardedChange::Cells { operand } => {
-                return Some(RowChange::cells(table, key, operand));
-            }
-        };
-        match &mut write.change {
-            _ if rest.is_empty() => {}
-            Change::Cells(cells) => {
-                let (origin, rest) = postcard::take_from_bytes(rest).ok()?;
-                cells.origin = Some(Origin { clock: appended(rest)?, ..origin });
-            }
-            _ => write.spared = CausalContext::decode(appended(rest)?).ok()?.spared,
-        }
-        Some(RowChange::versioned(table, key, write, reads_first))
-    };
-    let changes = changes.into_iter().map(read).collect::<Option<Vec<_>>>()?;
-    Some(PartitionWrite { token, changes, level, is_divisible })
+    let is_one_partition = changes
+        .iter()
+        .all(|(table, key, _)| table.keyspace == first_table.keyspace && key.token() == token);
+    if !is_one_partition {
+        return None;
+    }
+    let changes = changes.into_iter().map(|(table, key, change)| match change {
+        ForwardedChange::Versioned(change) => read_versioned(table, key, change, limits),
+        ForwardedChange::Cells(operand) => RowChange::cells(table, key, operand),
+    });
+    Some(PartitionWrite { token, changes: changes.collect(), level, is_divisible })
 }
 
-/// Decodes the last part of a message, which may be absent.
-fn appended<'a, T: Deserialize<'a> + Default>(rest: &'a [u8]) -> Option<T> {
-    if rest.is_empty() { Some(T::default()) } else { postcard::from_bytes(rest).ok() }
+fn read_versioned(
+    table: Arc<Table>,
+    key: RowKey,
+    versioned: VersionedChange,
+    limits: SiblingLimits,
+) -> RowChange {
+    let VersionedChange {
+        context,
+        spared,
+        mut change,
+        origin,
+        now,
+        write_time,
+        reads_first,
+        guard,
+        is_strict,
+    } = versioned;
+    if let Change::Cells(cells) = &mut change {
+        cells.origin = origin.map(|(origin, clock)| Origin { clock, ..origin });
+    }
+    let write = Write { context, spared, change, now, write_time, limits, guard, is_strict };
+    RowChange::versioned(table, key, write, reads_first)
 }
 
 fn read_outcome(body: &[u8], plan: &ReplicaPlan) -> Result<WriteResult, WriteError> {
     let tally = plan.tally();
     // After an unreadable response the write may have been applied, which a timeout expresses.
-    let (outcome, rest): (Result<(Vec<ForwardedRow>, AckCount), WriteError>, _) =
-        postcard::take_from_bytes(body).map_err(|_| WriteError::timeout(tally))?;
-    let (written, ack_count) = outcome?;
+    let outcome: Result<(Vec<ForwardedRow>, AckCount, WriteWarnings), WriteError> =
+        decode(body).map_err(|_| WriteError::timeout(tally))?;
+    let (written, ack_count, warnings) = outcome?;
     let written = written.into_iter().map(ForwardedRow::read).collect::<Option<Vec<_>>>();
     let written = written.ok_or_else(|| WriteError::timeout(tally))?;
-    let warnings: WriteWarnings = appended(rest).ok_or_else(|| WriteError::timeout(tally))?;
     Ok(WriteResult { written, ack_count, stand_ins: plan.stand_in_names(ack_count), warnings })
 }
