@@ -49,7 +49,7 @@ pub enum RepositoryError {
     BeingRestored(String),
     #[error(
         "the backup is incomplete: {object} is damaged, and {node} has not replaced it. Run the \
-         command again. If that node runs an earlier release, delete the object first"
+         command again"
     )]
     NotReplaced { object: String, node: String },
     /// An SSTable of the node has failed the check before its upload.

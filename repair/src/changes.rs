@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 pub use self::page::{Cut, LogPage, cut};
 pub use self::position::{ChangePosition, Cursor};
 
-/// Decodes a last field that release 0.1.4 neither writes nor reads. It has its default if absent.
+/// Decodes a last field that a stored value may lack. It then has its default.
 ///
 /// # Errors
 /// None. Serde requires this signature.

@@ -33,7 +33,7 @@ use crate::version::Siblings;
 
 pub use stretch::{DeadRows, PurgeConfirmation, STRETCH_BYTES_MAX, STRETCH_ROWS_MAX, Stretch};
 
-/// The first byte of a stored confirmation of cells. Earlier releases discard such a record.
+/// The first byte of a stored confirmation of cells.
 const CELLS_FORMAT: u8 = 2;
 
 /// Whether a stored value has no live data at `now`, in microseconds since the Unix epoch. Range

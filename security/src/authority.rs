@@ -134,7 +134,7 @@ fn parts_of(
     let mut params = unlimited(&format!("Starling {name} CA {}", secret.id()), Vec::new())?;
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-    // Earlier releases printed other bytes under the default number, and NSS refuses a second
+    // A browser may have other bytes under the default number, and NSS refuses a second
     // certificate with the same issuer and number.
     params.serial_number = Some(secret.id().0.into());
     Ok((params, DerivedKey::new(secret.derive(context))?))

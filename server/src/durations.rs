@@ -120,9 +120,7 @@ impl DurationsSnapshot {
     /// Returns the non-empty buckets.
     pub fn sparse(&self) -> SparseDurations {
         let used = (0..=u8::MAX).zip(self.counts).filter(|(_, count)| *count > 0);
-        // Earlier releases read a count as 32 bits.
-        let narrow = |(bucket, count): (u8, u64)| (bucket, count.min(u32::MAX.into()));
-        SparseDurations(used.map(narrow).collect())
+        SparseDurations(used.collect())
     }
 
     /// Adds the counts of `other`. [`Self::sum_s`] does not include them.

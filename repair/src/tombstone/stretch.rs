@@ -23,7 +23,7 @@ pub const STRETCH_BYTES_MAX: usize = 256 << 10;
 
 const ROW_FORMAT: u8 = 1;
 
-/// Earlier releases discard such a record.
+/// The first byte of a stored confirmation of a stretch.
 const ROWS_FORMAT: u8 = 3;
 
 /// The rows of a stretch. There is at least one.

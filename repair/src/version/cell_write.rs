@@ -28,8 +28,7 @@ pub struct CellWrite {
     /// The contested cells that the write may replace. The stamping node fills this in too.
     #[serde(skip)]
     pub replaceable: Replaceable,
-    /// Orders the write among those of its client. It travels apart from the other fields, because
-    /// earlier releases do not know it.
+    /// Orders the write among those of its client. A forwarded write has a field for it.
     #[serde(skip)]
     pub origin: Option<Origin>,
 }

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 /// The writer that a version vector entry refers to: one store, in one actor epoch of a row.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct Actor {
-    /// The [writer id](StoreId::writer_id). Releases up to 0.1.4 use the store id itself.
+    /// The [writer id](StoreId::writer_id). It is the store id itself in some stored rows.
     pub store: StoreId,
     /// The actor epoch. It increases whenever the writer starts a new actor for any row.
     pub epoch: u64,

@@ -34,8 +34,7 @@ pub struct Origin {
     pub timestamp_us: i64,
     /// When the write reached its coordinator, by that node's wall clock, in microseconds.
     pub arrived_us: i64,
-    /// Set if the client is only known by its address. It travels apart from the other fields,
-    /// because earlier releases do not know it.
+    /// Set if the client is only known by its address. A forwarded write has a field for it.
     #[serde(skip)]
     pub clock: Option<ClientClock>,
 }

@@ -157,7 +157,7 @@ impl AdminState {
             clock_skew_ms: skews
                 .map(|(host, skew_us)| (host.to_string(), skew_ms(skew_us)))
                 .collect(),
-            advice: snapshot.as_ref().map_or(Vec::new(), |s| plan::replication_advice(&s.value)),
+            advice: snapshot.as_ref().map_or(Vec::new(), |snapshot| advice(snapshot)),
             losses,
         }
     }
@@ -282,12 +282,23 @@ impl AdminState {
     }
 }
 
+/// An unfinished upgrade is no problem, because scripts may wait for none before the next node.
+fn advice(snapshot: &Snapshot) -> Vec<String> {
+    let mut advice = plan::replication_advice(&snapshot.value);
+    if !snapshot.value.is_upgraded {
+        let upgrade = "the upgrade is unfinished: it finishes when all members are up and run this \
+                       release, and no seed has lost its vote";
+        advice.push(upgrade.to_owned());
+    }
+    advice
+}
+
 fn small_racks(snapshot: &Snapshot) -> BTreeSet<String> {
     let shares = DataShares::of(snapshot);
     snapshot.value.members.iter().filter_map(|member| shares.rack_warning(member)).collect()
 }
 
-/// Reports a schema that an earlier release or a restore has brought over the limit.
+/// Reports a schema that is over the limit, as after a restore.
 fn oversized_schema(snapshot: &Snapshot) -> Option<String> {
     let (bytes, max) = (snapshot.value.schema.size(), SchemaLimits::STATEMENT.schema_bytes);
     (bytes > max).then(|| {

@@ -2,7 +2,7 @@
 //! which replays the batches.
 //!
 //! A part has batch log records in two places: in its checkpoint, and in the file with the node's
-//! cut. Parts of earlier releases lack that file.
+//! cut. A part may lack that file.
 //!
 //! ```text
 //! file = format:u8=1  RowList of the records' keys and values, as the batch log stores them

@@ -1,7 +1,7 @@
 //! Gossip: detects failed nodes and peers that have newer metadata.
 //!
 //! `chitchat` spreads heartbeats and a few keys per node over the internode connections. The keys
-//! hold the node's metadata version, schema version, supported features, default conflict mode,
+//! hold the node's metadata version, schema version, default conflict mode,
 //! write time bound and place, and whether it serves clients. `chitchat` also runs a phi accrual
 //! failure detector. Its verdict is only a suspicion, which `liveness` confirms with probes:
 //!
@@ -46,7 +46,7 @@ use transport::{ANY_CONTACT, Internode};
 use super::liveness::{Liveness, LivenessChange, Outcome};
 use super::witness::Witness;
 use crate::clock::Clock;
-use crate::cluster::{Cluster, Feature, Features, Phase, RefusalKind};
+use crate::cluster::{Cluster, Phase, RefusalKind};
 use crate::peer::{Call, CallError, CallFailure, Class, PeerAnswer, PeerRequest, Peers, Target};
 
 /// The gossip key for a node's metadata version.
@@ -80,6 +80,9 @@ const CONFLICT_KEY: &str = "conflict";
 
 /// The gossip key for the write time bound that a node's store has persisted.
 const BOUND_KEY: &str = "bound";
+
+/// A key that 0.1.7 checks before it forwards a divisible write, and its value.
+const DIVISIBLE: (&str, &str) = ("divisible", "1");
 
 /// The gossip key for the place of a node's store.
 const PLACE_KEY: &str = "place";
@@ -216,16 +219,15 @@ async fn follow(
     }
 }
 
-/// Starts chitchat with this release's features in the initial state. Peers must see the features
-/// first, because they assume that a live node without them runs an earlier release.
+/// Starts chitchat. The initial state has a key, because a node without one is not live.
 async fn start(
     options: &GossipOptions,
     transport: impl Transport,
     cluster: &Arc<Cluster>,
 ) -> anyhow::Result<ChitchatHandle> {
-    let entries = Feature::gossip_entries().map(|(key, value)| (key.to_owned(), value.to_owned()));
+    let entries = vec![(DIVISIBLE.0.to_owned(), DIVISIBLE.1.to_owned())];
     let filter = DigestFilter::new(transport, Arc::clone(cluster));
-    let handle = spawn_chitchat(chitchat_config(options), entries.collect(), &filter).await?;
+    let handle = spawn_chitchat(chitchat_config(options), entries, &filter).await?;
     filter.attach(&handle);
     Ok(handle)
 }
@@ -388,7 +390,6 @@ impl Watcher {
             }
             let obstacle = if host == self.cluster.me() { None } else { state.get(OBSTACLE_KEY) };
             self.note_obstacle(address, obstacle.unwrap_or_default());
-            self.cluster.note_features(host, Features::from_gossip(|key| state.get(key)));
             self.cluster.note_generation(host, node.generation_id);
             // The bound or the place of a copy would make its original look rolled back.
             let may_be_copy = self.cluster.registered_elsewhere(host, address).is_some();
@@ -558,7 +559,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_node_is_not_live_in_gossip_until_its_features_are_known() {
+    async fn a_node_is_not_live_in_gossip_until_its_first_key_is_known() {
         let network = ChannelTransport::default();
         let cluster = Arc::new(Cluster::new(options(1).host));
         let listener = start(&options(1), network.clone(), &cluster).await.unwrap();
@@ -569,16 +570,16 @@ mod tests {
             node.gossip(options(1).address).unwrap();
             tokio::time::sleep(Duration::from_secs(5)).await;
             let state = live.borrow().get(node.chitchat_id()).cloned();
-            state.map(|state| Features::from_gossip(|key| state.get(key)))
+            state.map(|state| state.get("divisible") == Some("1"))
         };
         assert_eq!(
             heard_of(&new).await,
-            Some(Features::from_iter(Feature::ALL)),
+            Some(true),
             "it has no metadata yet"
         );
         assert_eq!(heard_of(&old).await, None, "heartbeats without keys do not count");
         old.with_chitchat(|it| it.self_node_state().set(CLIENTS_KEY, SERVED)).await;
-        assert_eq!(heard_of(&old).await, Some(Features::from_iter([])));
+        assert_eq!(heard_of(&old).await, Some(false));
     }
 
     #[tokio::test(start_paused = true)]

@@ -42,7 +42,7 @@ const DECLARED: StoreId = StoreId(u128::MAX);
 const DECLARED_WITH_OLD_ROWS: StoreId = StoreId(u128::MAX - 1);
 const DECLARED_WITHOUT_OLD_ROWS: StoreId = StoreId(u128::MAX - 2);
 
-/// Release 0.1.5 has refused a store as a whole.
+/// Stands for the tables of a stored refusal that names none.
 const UNNAMED_TABLES: &str = "unknown tables (to drop all rows, remove the subdirectory `rows`)";
 
 /// What a rolled-back store does with rows that may predate a purge.
@@ -201,7 +201,7 @@ pub struct Identity {
 pub(super) struct Record {
     pub(super) host: HostId,
     pub(super) store: StoreId,
-    /// Rises with every start. Release 0.1.4 issues its actor epochs from this number on.
+    /// Rises with every start.
     pub(super) counter: u64,
 }
 

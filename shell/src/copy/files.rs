@@ -41,7 +41,7 @@ struct Checkpoint {
     /// Whether the table was empty before the first file.
     #[serde(default)]
     was_empty: bool,
-    /// The sum of the modification times of the finished files. Release 0.1.7 does not store it.
+    /// The sum of the modification times of the finished files. A checkpoint may lack it.
     modified: Option<i64>,
 }
 

@@ -40,7 +40,7 @@ impl<'a> TypeResolver<'a> {
     }
 
     /// Like [`Self::column_type`], but also accepts `counter`. A user-defined type of that name
-    /// takes precedence, because earlier releases allowed one.
+    /// takes precedence, because a stored schema may have one.
     pub(super) fn column_or_counter(&self, kind: &TypeName) -> Result<CqlType, PlanError> {
         match kind {
             TypeName::Other { text, .. }

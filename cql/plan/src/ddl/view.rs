@@ -253,7 +253,7 @@ fn has_decimal(ty: &CqlType) -> bool {
     *ty == CqlType::Decimal || ty.parts().into_iter().any(has_decimal)
 }
 
-/// Resolves the WHERE clause. It is never empty, because drivers and release 0.1.5 parse its text.
+/// Resolves the WHERE clause. It is never empty, because drivers parse its text.
 fn relations(create: &CreateView, base: &Table) -> Result<Vec<ViewRelation>, PlanError> {
     if !create.relations.is_empty() {
         return create.relations.iter().map(|it| relation(it, base)).collect();

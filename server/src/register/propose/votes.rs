@@ -88,8 +88,8 @@ impl Proposals {
 
     /// Returns whether the proposer can build on a response of its own acceptor.
     ///
-    /// An earlier release may have left a value there that is too large to send, so that no ballot
-    /// could get it chosen. Ignoring a response is always safe. The other acceptors then form the
+    /// That acceptor may have stored a value that is too large to send, so that no ballot could
+    /// get it chosen. Ignoring a response is always safe. The other acceptors then form the
     /// majority, and their value replaces the large one.
     fn is_usable(&self, answer: &Bytes) -> bool {
         let snapshot = self.cluster.snapshot();

@@ -3,7 +3,7 @@
 //! ```text
 //! local: "receipt/" issued u64 (sign flipped), nonce u64, hash of the row key 16 bytes
 //!            -> version 1 (u8), crc32 of the amounts u32, actor epoch u64, counter u64,
-//!               writer id 16 bytes (0.1.4 omits and ignores it: its writer id is the store id)
+//!               writer id 16 bytes (if absent, it is the store id)
 //!        "receipts-from" -> version 1 (u8), time i64
 //! ```
 //!

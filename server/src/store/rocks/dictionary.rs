@@ -29,7 +29,7 @@ const PINNED_BYTES: usize = 60 << 10;
 const NAMES_BYTES_MAX: u64 = 512;
 
 /// Whether a cache has room for [`PINNED`]. That option also pins the undivided indexes and filters
-/// that the first releases wrote, which take a few percent of their files.
+/// that some SSTables have, which take a few percent of their files.
 pub(super) fn can_pin(rows: &Path, cache_bytes: usize, open_files_max: u16) -> bool {
     // If a file cannot be read, RocksDB reports that.
     let has_block =

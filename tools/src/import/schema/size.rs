@@ -31,7 +31,7 @@ struct Sample {
 
 impl Size {
     /// Returns `None` if the source has no estimate. Cassandra counts only flushed rows, and only
-    /// every five minutes. Older releases show the estimates only to roles with a grant.
+    /// every five minutes. Some versions show the estimates only to roles with a grant.
     pub(super) async fn of(source: Side<'_>, name: &TableName) -> Option<Self> {
         let select = format!(
             "SELECT * FROM system.size_estimates WHERE keyspace_name = {} AND table_name = {}",
