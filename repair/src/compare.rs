@@ -244,7 +244,8 @@ mod tests {
             let digests: Vec<_> = listed(&mine).into_iter().map(|(_, digest)| digest).collect();
             let found = Differences::between(&digests, listed(&theirs), Some(vec![rest].into()));
             let found = found.keys(&listed(&mine)).unwrap();
-            let found: Vec<_> = found.iter().map(|(key, theirs)| (key[0], theirs.is_some())).collect();
+            let found: Vec<_> =
+                found.iter().map(|(key, theirs)| (key[0], theirs.is_some())).collect();
             let differing = (0..rest).filter(|key| mine.get(key) != theirs.get(key));
             let expected: Vec<_> = differing.map(|key| (key, theirs.contains_key(&key))).collect();
             prop_assert_eq!(found, expected);

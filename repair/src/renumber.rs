@@ -72,7 +72,8 @@ mod tests {
     proptest! {
         #[test]
         fn siblings_are_unchanged_when_their_ids_are_reversed_twice(row in siblings()) {
-            let ids = row.versions().iter().flat_map(|version| &version.columns).map(|column| column.id);
+            let ids =
+                row.versions().iter().flat_map(|version| &version.columns).map(|column| column.id);
             let reverse: BTreeMap<_, _> = ids.flat_map(|id| [(id, !id), (!id, id)]).collect();
             let stored = Bytes::from(row.encode());
             let once = renumber(&stored, &reverse).unwrap();

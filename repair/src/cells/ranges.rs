@@ -282,11 +282,13 @@ mod tests {
             let is_within = |at| start <= at && end.is_none_or(|end| at < end);
             let cut = tabulated(|at| newest(&many, at).filter(|_| is_within(at)));
             prop_assert_eq!(large.within(&key(start), end.map(key).as_ref()), cut);
-            let newer = tabulated(|at| newest(&many, at).filter(|stamp| Some(*stamp) > newest(&few, at)));
+            let newer =
+                tabulated(|at| newest(&many, at).filter(|stamp| Some(*stamp) > newest(&few, at)));
             prop_assert_eq!(large.newer_than(&small), newer);
             let mut purged = large.clone();
             purged.purge(&small);
-            let other = tabulated(|at| newest(&many, at).filter(|stamp| Some(*stamp) != newest(&few, at)));
+            let other =
+                tabulated(|at| newest(&many, at).filter(|stamp| Some(*stamp) != newest(&few, at)));
             prop_assert_eq!(purged, other);
             let mut joined = Ranges::default();
             large.cut(start.into()).iter().for_each(|part| joined.merge(part));

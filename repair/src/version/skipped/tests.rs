@@ -149,7 +149,8 @@ let other = adding(0..1);
             prop_assert_eq!(Skipped::for_stamp(&bytes, &other).err(), error);
             prop_assert_eq!(Skipped::for_merge(Some(&bytes), &sound).err(), error);
             let found = EncodedRow::check(bytes);
-            prop_assert_eq!(found.map(|row| (row.garbage(), row.is_removal(), row.vector())), expected);
+            let found = found.map(|row| (row.garbage(), row.is_removal(), row.vector()));
+            prop_assert_eq!(found, expected);
         }
     }
 }

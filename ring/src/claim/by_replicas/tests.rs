@@ -187,7 +187,8 @@ proptest! {
         cluster.owners = owners.iter().map(|&node| Some(cluster.nodes[node].host)).collect();
         let rule = RackRule::new(&racks, owners.iter().copied(), factor.into());
         let sets = rule.sets(&owners.into_iter().map(Some).collect::<Vec<_>>());
-        let hosts = |set: &ReplicaSet| set.iter().map(|replica| cluster.nodes[replica.node].host).collect();
+        let hosts =
+            |set: &ReplicaSet| set.iter().map(|replica| cluster.nodes[replica.node].host).collect();
         let sets: Vec<Vec<HostId>> = sets.iter().map(hosts).collect();
         assert_eq!(sets, cluster.sets(&network(factor)));
     }

@@ -234,7 +234,8 @@ mod tests {
                 } else if let Some(group) = start(&mut lanes, lane, count) {
                     let tokens: std::collections::BTreeSet<_> =
                         group.iter().map(|request| open[&request.number]).collect();
-                    for other in running.iter().flatten().flatten().map(|request| open[&request.number]) {
+                    let requests = running.iter().flatten().flatten();
+                    for other in requests.map(|request| open[&request.number]) {
                         prop_assert!(other.is_some() && !tokens.contains(&None));
                         prop_assert!(!tokens.contains(&other));
                     }
