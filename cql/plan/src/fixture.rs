@@ -208,6 +208,7 @@ fn founded() -> ClusterMetadata {
     let secrets = Secrets { current: Secret { id: 1, key: [7; 32] }, previous: None };
     let founding = InitialMetadata {
         is_secured: false,
+        is_upgraded: true,
         cluster_id: Uuid::from_u128(99),
         name: "flock".to_owned(),
         partitions: 8,

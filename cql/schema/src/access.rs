@@ -59,10 +59,8 @@ pub struct Access {
     pub has_private_key: bool,
     /// The roles by name.
     pub roles: BTreeMap<String, Role>,
-    next_role: u64,
-    /// The role that each identity of a client certificate logs in as. Metadata format 8 stores
-    /// them apart, so that the earlier formats keep their bytes.
-    #[serde(skip)]
+    pub(crate) next_role: u64,
+    /// The role that each identity of a client certificate logs in as.
     pub identities: BTreeMap<String, String>,
 }
 
@@ -167,11 +165,6 @@ impl Access {
             pending.extend(members.remove(name).unwrap_or_default());
         }
         found
-    }
-
-    /// Whether any role has [`Permission::Backup`], which earlier releases do not know.
-    pub fn has_backup_grants(&self) -> bool {
-        self.roles.values().any(Role::has_backup_grant)
     }
 
     /// Returns a copy in which no role has a password hash.

@@ -26,7 +26,7 @@ use super::user_types::{self, TypeAlteration};
 use super::value::{ClusterMetadata, Member, Secrets};
 use super::view_change::{self, ViewChange};
 use super::wait::Waits;
-use super::{moves, replacement, restored};
+use super::{legacy, moves, replacement, restored};
 
 /// A change that can be proposed to the metadata register.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -259,6 +259,11 @@ pub enum MetadataChange {
     Replacement(ReplacementChange),
     /// Makes these stores the register's acceptors.
     SetAcceptors(Stores),
+    /// Sets [`ClusterMetadata::is_upgraded`], unless a member or an acceptor is missing.
+    FinishUpgrade {
+        /// The stores whose nodes have just responded with this release.
+        upgraded: Vec<StoreId>,
+    },
 }
 
 /// The default weight of a member.
@@ -294,6 +299,8 @@ pub struct InitialMetadata {
     pub nodes_min: u32,
     /// Whether the cluster requires TLS and a login from the start.
     pub is_secured: bool,
+    /// Whether all seeds run this release.
+    pub is_upgraded: bool,
     /// The founding node.
     pub member: Member,
     /// Randomly generated secret keys.
@@ -327,6 +334,7 @@ impl InitialMetadata {
             waits: Waits::default(),
             replacements: Replacements::default(),
             changes: Changes::default(),
+            is_upgraded: self.is_upgraded,
         }
     }
 }
@@ -359,6 +367,9 @@ impl MetadataChange {
         change_log::follow(current, &mut next);
         if self.may_grow_schema() {
             limits.check(&current.schema, &next.schema).map_err(ChangeError::from)?;
+        }
+        if !next.is_upgraded {
+            legacy::check_fits(&next)?;
         }
         if next == *current {
             return Err(ChangeDeclined::Nothing);
@@ -436,6 +447,7 @@ impl MetadataChange {
             | Self::SetWaits { .. }
             | Self::Replacement(_)
             | Self::SetAcceptors(_)
+            | Self::FinishUpgrade { .. }
             | Self::RestoreRoles(_)
             | Self::Role(_) => false,
             Self::OnBehalfOf { change, .. } | Self::WithLog(change) => change.may_grow_schema(),
@@ -534,6 +546,10 @@ impl MetadataChange {
             Self::SetWaits { epoch, .. } if *epoch != next.epoch => Ok(()),
             Self::SetWaits { waits, .. } => {
                 next.waits.clone_from(waits);
+                Ok(())
+            }
+            Self::FinishUpgrade { upgraded } => {
+                next.is_upgraded |= next.may_finish_upgrade(upgraded);
                 Ok(())
             }
             Self::ConfirmLog(id) => {

@@ -17,7 +17,7 @@ use super::moves;
 use super::tables::{Table, TableId};
 use super::value::{ClusterMetadata, Member};
 
-/// The name of the option in [`Table::options`]. Earlier releases stored it without acting on it.
+/// The name of the option in [`Table::options`].
 pub const CDC: &str = "cdc";
 
 /// The number of ended stores that the metadata lists.

@@ -88,6 +88,7 @@ mod tests {
             include_str!("../golden/metadata-5.hex"),
             include_str!("../golden/metadata-7.hex"),
             include_str!("../golden/metadata-8.hex"),
+            include_str!("../golden/metadata-13.hex"),
         ] {
             let value = ClusterMetadata::decode(&golden(text)).unwrap();
             let encoded = EncodedMetadata::new(golden(text).into()).unwrap();

@@ -27,15 +27,14 @@ pub struct Layout {
     /// The strategies in this layout of keyspaces whose strategy has since been altered.
     pub strategies: BTreeMap<String, Strategy>,
     /// The owners that are no replicas of a keyspace, because they were lost before it was created.
-    /// The goal has none. Metadata format 13 stores them apart from the layout.
-    #[serde(skip)]
+    /// The goal has none.
     pub skipped: BTreeMap<String, Vec<HostId>>,
 }
 
 /// The owners of all ring partitions in one data center.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct DatacenterOwners {
-    /// The data center, or `None` if all data centers share one ring, as in the first release.
+    /// The data center, or `None` if all data centers share one ring.
     pub datacenter: Option<String>,
     /// The owner of each ring partition.
     pub hosts: Vec<HostId>,

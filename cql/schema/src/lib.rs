@@ -33,6 +33,7 @@ mod index_change;
 mod key_range;
 mod keys;
 mod layout;
+mod legacy;
 mod moves;
 mod page_rows;
 mod pushdown;
@@ -46,9 +47,6 @@ mod size;
 mod snapshot;
 mod speculative;
 mod stored;
-mod stored_indexes;
-mod stored_third;
-mod stored_views;
 mod tables;
 pub mod testing;
 pub mod traced;
@@ -72,6 +70,7 @@ pub use index_change::{INDEX_NAME_BYTES_MAX, INDEXES_MAX, IndexSpec};
 pub use key_range::{KeyRange, Order};
 pub use keys::{PartitionPrefix, RowKey, RowKeyError, TableEpoch};
 pub use layout::{DatacenterOwners, Layout, Leaving, PartitionState};
+pub use legacy::MetadataV1;
 pub use moves::LAYOUTS_MAX;
 pub use page_rows::{PagePart, PageRows};
 pub use pushdown::{Omitted, Pushdown, StoredRow};
@@ -84,7 +83,7 @@ pub use shares::DataShares;
 pub use size::{SchemaLimits, SizeError, user_type_size};
 pub use snapshot::{Copies, EpochState, KeyspaceEntry, PeerMetadata, Snapshot};
 pub use speculative::{InvalidSpeculativeRetry, Percentile, SpeculativeRetry};
-pub use stored::{DecodeError, FORMAT, MetadataV1};
+pub use stored::{DecodeError, FORMAT};
 pub use tables::{
     COLUMN_IDS_MAX, COLUMNS_MAX, COMPACT_STORAGE, Column, ColumnId, ColumnKind, Conflict, Keyspace,
     SLOPPY_READS, Schema, Table, TableId, TableSpec,

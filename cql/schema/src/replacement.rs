@@ -49,6 +49,11 @@ pub enum ReplacementChange {
 }
 
 impl ClusterMetadata {
+    /// Returns whether any member has recorded a name or a predecessor.
+    pub fn records_replacements(&self) -> bool {
+        self.replacements != Replacements::default()
+    }
+
     /// Returns the name that a member has recorded.
     pub fn name_of(&self, host: HostId) -> Option<&str> {
         self.replacements.names.get(&host).map(String::as_str)

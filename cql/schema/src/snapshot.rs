@@ -9,9 +9,8 @@ use uuid::Uuid;
 
 use super::access::RightsByRole;
 use super::layout::KeyspacePlacements;
-use super::stored_indexes::StoredIndexes;
-use super::stored_third::SchemaV3;
-use super::stored_views::StoredViews;
+use super::legacy;
+use super::stored::to_bytes;
 use super::tables::{Keyspace, Table, TableId};
 use super::value::{ClusterMetadata, Member};
 
@@ -238,16 +237,7 @@ fn schema_version(value: &ClusterMetadata) -> Uuid {
     for keyspace in schema.keyspaces.values_mut() {
         keyspace.tables.values_mut().for_each(|table| table.epoch = 0);
     }
-    // Hash format 3 if possible, so that old and new nodes agree during a rolling upgrade.
-    let bytes = match (SchemaV3::of(&schema), StoredIndexes::of(&schema)) {
-        (_, indexes) if schema.needs_views_format() => {
-            postcard::to_stdvec(&(&schema, indexes, StoredViews::of(&schema)))
-        }
-        (_, Some(indexes)) => postcard::to_stdvec(&(&schema, indexes)),
-        (Some(third), None) => postcard::to_stdvec(&third),
-        (None, None) => postcard::to_stdvec(&schema),
-    };
-    let bytes = bytes.expect("serializing to a Vec cannot fail");
+    let bytes = if value.is_upgraded { to_bytes(&schema) } else { legacy::encode_schema(&schema) };
     let digest: [u8; 32] = blake3::hash(&bytes).into();
     let mut half = [0; 16];
     half.copy_from_slice(&digest[..16]);

@@ -40,8 +40,7 @@ impl fmt::Display for TableId {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct ColumnId(pub u32);
 
-/// The name of an option in [`Table::options`]. It needs no new metadata format there, and earlier
-/// releases keep it without acting on it.
+/// The name of an option in [`Table::options`].
 pub const SLOPPY_READS: &str = "sloppy_reads";
 
 /// The key in [`Table::options`] that marks a table WITH COMPACT STORAGE. It is not a CQL option.
@@ -174,13 +173,11 @@ pub struct Table {
     pub default_ttl: u32,
     /// Cassandra's other table options and [`SLOPPY_READS`], with each value as CQL text.
     pub options: BTreeMap<String, String>,
-    /// The secondary indexes, sorted by name. `stored` encodes them after all other metadata.
-    #[serde(skip)]
+    /// The secondary indexes, sorted by name.
     pub indexes: Vec<Index>,
-    /// The materialized views, sorted by name. `stored` encodes them after the indexes.
-    #[serde(skip)]
+    /// The materialized views, sorted by name.
     pub views: Vec<MaterializedView>,
-    /// Set if this is the read-only table that a snapshot derives for a view.
+    /// Set if this is the read-only table that a snapshot derives for a view. It is never stored.
     #[serde(skip)]
     pub view_of: Option<Box<ViewSource>>,
 }
@@ -285,20 +282,10 @@ pub struct Schema {
     /// The id of the next table to be created.
     pub next_table: u32,
     /// The id of the next index or view to be created. A lower id that no table has was dropped.
-    /// `stored` encodes it with the indexes.
-    #[serde(skip)]
     pub next_index: u32,
 }
 
 impl Schema {
-    /// Whether a table or the default of a keyspace has `conflict = 'merge'`.
-    pub fn uses_merge(&self) -> bool {
-        self.keyspaces.values().any(|keyspace| {
-            let of_tables = keyspace.tables.values().map(|table| table.conflict);
-            of_tables.chain(keyspace.conflict).any(Conflict::is_merge)
-        })
-    }
-
     /// Whether an index was ever created. This stays true after all indexes are dropped, because
     /// their ids must not be reused.
     pub fn uses_indexes(&self) -> bool {

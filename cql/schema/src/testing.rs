@@ -40,6 +40,7 @@ pub fn member(number: u8) -> Member {
 pub fn founded(nodes_min: u32) -> ClusterMetadata {
     let founding = InitialMetadata {
         is_secured: false,
+        is_upgraded: true,
         cluster_id: Uuid::from_u128(7),
         name: "starling".to_owned(),
         partitions: 8,
@@ -50,6 +51,11 @@ pub fn founded(nodes_min: u32) -> ClusterMetadata {
     };
     let stores = Stores::new([101, 102, 103].map(StoreId)).expect("three stores are valid");
     founding.value(Acceptors::formed(stores))
+}
+
+/// The same metadata in a cluster whose upgrade is unfinished.
+pub fn before_upgrade(value: ClusterMetadata) -> ClusterMetadata {
+    ClusterMetadata { is_upgraded: false, ..value }
 }
 
 /// Decodes the hexadecimal digits of a golden file, ignoring line breaks.

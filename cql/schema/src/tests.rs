@@ -5,7 +5,8 @@ use ring::{StoreId, Strategy};
 use types::CqlType;
 
 use super::testing::{
-    after, create_table, drop_table, formed, founded, golden, host, keyspace, member,
+    after, before_upgrade, create_table, drop_table, formed, founded, golden, host, keyspace,
+    member,
 };
 use super::*;
 
@@ -296,7 +297,7 @@ fn a_snapshot_finds_tables_by_name_and_by_number() {
 }
 
 #[test]
-fn the_stored_format_is_stable() {
+fn format_3_is_stable() {
     let value = cluster(&[alter(dropping(&["v"], false), false), alter(add(&["w"], false), false)]);
     let value = of_first_release(value);
     let golden = golden(include_str!("../golden/metadata-3.hex"));
@@ -312,7 +313,8 @@ fn format_2_is_still_readable_and_disables_sloppy_quorums() {
 }
 
 /// Converts the metadata to what the first release created: column ids start at 0.
-fn of_first_release(mut value: ClusterMetadata) -> ClusterMetadata {
+fn of_first_release(value: ClusterMetadata) -> ClusterMetadata {
+    let mut value = before_upgrade(value);
     let keyspaces = value.schema_mut().keyspaces.values_mut();
     for table in keyspaces.flat_map(|keyspace| keyspace.tables.values_mut()) {
         table.columns.iter_mut().for_each(|column| column.id.0 -= 1);

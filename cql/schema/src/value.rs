@@ -66,7 +66,12 @@ pub struct Secrets {
 }
 
 /// All state that the nodes agree on, versioned by one metadata epoch.
-#[derive(Clone, PartialEq, Eq, Debug)]
+///
+/// The fields are the stored format. The first four must stay first, for
+/// [`EncodedMetadata`](crate::EncodedMetadata).
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+// This derives plain functions instead of the traits, which `stored` implements around them.
+#[serde(remote = "Self")]
 pub struct ClusterMetadata {
     /// Generated when the cluster is formed. The internode handshake compares it.
     pub cluster_id: Uuid,
@@ -107,6 +112,10 @@ pub struct ClusterMetadata {
     pub replacements: Replacements,
     /// The ids of the most recent changes.
     pub changes: Changes,
+    /// Whether all members have run this release, so that the cluster may use everything that is
+    /// new in it. No node can then go back. The format's version byte stores this.
+    #[serde(skip)]
+    pub is_upgraded: bool,
 }
 
 impl RegisterValue for ClusterMetadata {
@@ -179,6 +188,23 @@ impl ClusterMetadata {
         self.partition_states.iter().any(|state| state.since > epoch)
     }
 
+    /// Returns whether a layout skips owners for some keyspace.
+    pub fn skips_owners(&self) -> bool {
+        self.layouts.iter().any(|layout| !layout.skipped.is_empty())
+    }
+
+    /// Returns whether the upgrade may finish if the nodes with these stores run this release.
+    /// Every member and every acceptor must be among them. A lost member may never respond again,
+    /// so it need not be.
+    pub fn may_finish_upgrade(&self, upgraded: &[StoreId]) -> bool {
+        let is_lost = |store: StoreId| {
+            self.members.iter().any(|member| member.store == store && self.is_lost(member.host))
+        };
+        let members = self.members.iter().map(|member| member.store);
+        let mut stores = members.chain(self.acceptors.now().as_slice().iter().copied());
+        stores.all(|store| upgraded.contains(&store) || is_lost(store))
+    }
+
     /// Returns how many members own ring partitions.
     pub fn owner_count(&self) -> usize {
         self.members.iter().filter(|member| self.owns_partitions(member.host)).count()
@@ -194,7 +220,24 @@ impl ClusterMetadata {
 mod tests {
     use super::*;
     use crate::MetadataChange;
-    use crate::testing::{after, formed, host, member};
+    use crate::testing::{after, before_upgrade, formed, founded, host, member};
+
+    #[test]
+    fn the_upgrade_finishes_only_with_every_acceptor_and_every_member_that_is_not_lost() {
+        let finishes = |value: &ClusterMetadata, numbers: &[u8]| {
+            let upgraded = numbers.iter().map(|number| member(*number).store).collect();
+            let next = MetadataChange::FinishUpgrade { upgraded }.apply(value, ChangeId(1));
+            next.is_ok_and(|next| next.is_upgraded)
+        };
+        let forming = before_upgrade(founded(1));
+        assert!(!finishes(&forming, &[1]), "two acceptors have not registered yet");
+        let mut value = after(before_upgrade(formed()), &[MetadataChange::Join(member(4))]);
+        assert!(finishes(&value, &[1, 2, 3, 4]));
+        assert!(!finishes(&value, &[1, 2, 3]), "a member has joined since the check");
+        assert!(!finishes(&value, &[1, 2, 4]));
+        value.leaving.insert(host(3), Leaving::Lost { accepts_loss: false });
+        assert!(finishes(&value, &[1, 2, 4]));
+    }
 
     #[test]
     fn a_lost_node_whose_address_is_reused_is_hidden_from_drivers() {

@@ -11,7 +11,7 @@ use crate::value::ClusterMetadata;
 
 impl MetadataChange {
     /// Returns the change as a client proposes it, so that the register checks the client's rights.
-    /// An open cluster has no rights to check, and its members may run an earlier release.
+    /// An open cluster has no rights to check.
     #[must_use]
     pub fn on_behalf_of(self, actor: &Actor, access: &Access) -> Self {
         match access.stage {
@@ -74,6 +74,7 @@ impl MetadataChange {
             | Self::SetWaits { .. }
             | Self::Replacement(_)
             | Self::SetAcceptors(_)
+            | Self::FinishUpgrade { .. }
             | Self::RestoreRoles(_)
             | Self::OnBehalfOf { .. } => return None,
         })

@@ -5,7 +5,7 @@ use proptest::sample::select;
 use ring::register::ChangeId;
 
 use super::*;
-use crate::testing::{after, create_table, drop_table, formed, golden, keyspace};
+use crate::testing::{after, before_upgrade, create_table, drop_table, formed, golden, keyspace};
 use crate::{ChangeDeclined, ClusterMetadata, MetadataChange};
 
 const NAMES: [&str; 4] = [ADMIN, "a", "b", "c"];
@@ -180,7 +180,7 @@ fn format_5_is_stable() {
     changes.push(alter("a", RoleOptions { password, ..RoleOptions::default() }));
     let each = Permission::ALL.into_iter().take(10).zip(resources().into_iter().cycle());
     changes.extend(each.map(|(permission, resource)| grant(permission, resource, "b")));
-    let value = after(secured(), &changes);
+    let value = after(before_upgrade(secured()), &changes);
     let golden = golden(include_str!("../../golden/metadata-5.hex"));
     assert_eq!(value.encode(), golden, "a format change needs a new version byte");
     assert_eq!(ClusterMetadata::decode(&golden), Ok(value));
@@ -229,7 +229,7 @@ fn identities_are_limited_and_a_reset_removes_those_of_admin() {
 fn format_10_is_written_only_while_a_role_may_take_backups() {
     let backup =
         |change: fn(_, _, &str) -> _| change(Permission::Backup, Resource::AllKeyspaces, "a");
-    let value = after(secured(), &[create("a"), backup(grant)]);
+    let value = after(before_upgrade(secured()), &[create("a"), backup(grant)]);
     let bytes = value.encode();
     assert_eq!((bytes[0], ClusterMetadata::decode(&bytes)), (10, Ok(value.clone())));
     assert_eq!(postcard::to_stdvec(&Permissions::from(Permission::Backup)).unwrap(), [0x80, 8]);

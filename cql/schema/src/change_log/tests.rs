@@ -2,7 +2,8 @@ use ring::register::ChangeId;
 
 use super::*;
 use crate::testing::{
-    after, alter_table, create_table, drop_table, formed, golden, host, keyspace, member,
+    after, alter_table, before_upgrade, create_table, drop_table, formed, golden, host, keyspace,
+    member,
 };
 use crate::{Leaving, TableOptions};
 
@@ -74,7 +75,7 @@ fn truncate_begins_another_log_and_the_last_log_takes_the_format_with_it() {
     for end in [set_cdc(false), drop_table(false)] {
         let value = after(logged(), &[new_disk(3, 33), end]);
         assert_eq!(value.change_logs, ChangeLogs::default());
-        assert!(value.encode()[0] <= 4);
+        assert!(before_upgrade(value).encode()[0] <= 4);
     }
 }
 
@@ -155,7 +156,7 @@ fn local_quorum_counts_in_data_centers_with_several_replicas() {
 
 #[test]
 fn format_9_is_stable() {
-    let value = after(logged(), &[new_disk(3, 33)]);
+    let value = after(before_upgrade(logged()), &[new_disk(3, 33)]);
     let bytes = golden(include_str!("../../golden/metadata-9.hex"));
     assert_eq!(value.encode(), bytes);
     assert_eq!(ClusterMetadata::decode(&bytes), Ok(value));

@@ -5,8 +5,8 @@ use ring::register::ChangeId;
 use super::*;
 use crate::access::{Access, AccessError, Actor, Permission, Resource, RoleChange, RoleOptions};
 use crate::testing::{
-    after, alter_table, create_rich_table, create_table, create_type, drop_table, golden,
-    index_spec,
+    after, alter_table, before_upgrade, create_rich_table, create_table, create_type, drop_table,
+    golden, index_spec,
 };
 use crate::tests::cluster;
 use crate::{
@@ -230,7 +230,7 @@ fn a_restored_table_gets_its_indexes_with_new_ids_and_free_names() {
 
 #[test]
 fn format_7_is_written_from_the_first_index_on() {
-    let plain = cluster(&[]);
+    let plain = before_upgrade(cluster(&[]));
     assert_eq!(plain.encode()[0], 3);
     let dropped = after(plain, &[create_index(named("i")), drop_index("t", "i", false)]);
     assert_eq!(dropped.encode()[0], 7);
@@ -265,7 +265,8 @@ fn varied() -> ClusterMetadata {
 
 #[test]
 fn format_7_is_stable() {
-    let (value, golden) = (varied(), golden(include_str!("../../golden/metadata-7.hex")));
+    let value = before_upgrade(varied());
+    let golden = golden(include_str!("../../golden/metadata-7.hex"));
     assert_eq!(value.encode(), golden, "a format change needs a new version byte");
     assert_eq!(ClusterMetadata::decode(&golden), Ok(value));
 }
@@ -289,9 +290,11 @@ fn inconsistent_indexes_are_refused_when_they_are_decoded() {
         let app = value.schema_mut().keyspaces.get_mut("app").unwrap();
         damage(&mut app.tables.get_mut("t").unwrap().indexes);
         assert!(is_malformed(&value.encode()), "{number}");
+        assert!(is_malformed(&before_upgrade(value).encode()), "{number}");
     }
-    // Without indexes, the metadata ends with the counter and an empty map.
-    let bytes = cluster(&[create_index(named("i")), drop_index("t", "i", false)]).encode();
+    // Without indexes, format 7 ends with the counter and an empty map.
+    let dropped = cluster(&[create_index(named("i")), drop_index("t", "i", false)]);
+    let bytes = before_upgrade(dropped).encode();
     let ending = |next_index: u32, tables: &[(TableId, Vec<Index>)]| {
         [&bytes[..bytes.len() - 2], &postcard::to_stdvec(&(next_index, tables)).unwrap()].concat()
     };

@@ -10,8 +10,8 @@ use ring::register::ChangeId;
 use ring::{HostId, StoreId, Strategy};
 
 use crate::testing::{
-    after, alter_replication, create_keyspace, create_rich_table, create_type, founded, golden,
-    keyspace, member,
+    after, alter_replication, before_upgrade, create_keyspace, create_rich_table, create_type,
+    founded, golden, keyspace, member,
 };
 use crate::tests::refusal;
 use crate::{
@@ -99,8 +99,8 @@ fn a_joining_node_owns_its_share_after_streaming_it() {
 
     let done = carried_out(value);
     assert_eq!(copies(&done)[&new.host], (6, 6));
-    assert!(done.owns_partitions(new.host) && done.encode()[0] == 4);
-    assert_eq!(before.encode()[0], 3);
+    assert!(done.owns_partitions(new.host) && before_upgrade(done).encode()[0] == 4);
+    assert_eq!(before_upgrade(before).encode()[0], 3);
 }
 
 #[test]
@@ -289,6 +289,7 @@ fn the_encoding_of_moves_is_stable() {
     let mut value = after(value, &[ready, weigh, going, create_type(), create_rich_table()]);
     // The golden ring balances ring partitions, although its members are in different racks.
     value.members = (1..=4).map(member).collect();
+    let value = before_upgrade(value);
     let golden = golden(include_str!("../../golden/metadata-4.hex"));
     assert_eq!(value.encode(), golden, "a format change needs a new version byte");
     assert_eq!(ClusterMetadata::decode(&golden), Ok(value));

@@ -4,7 +4,7 @@ use ring::register::ChangeId;
 
 use super::*;
 use crate::testing::{
-    after, alter_table, create_table, create_view, drop_table, golden, index_spec,
+    after, alter_table, before_upgrade, create_table, create_view, drop_table, golden, index_spec,
 };
 use crate::tests::cluster;
 use crate::{Alteration, ChangeDeclined, ClusterMetadata, MetadataChange, Snapshot};
@@ -52,8 +52,8 @@ fn a_table_has_a_limited_number_of_views() {
 #[test]
 fn ids_are_shared_with_indexes_and_never_reused() {
     let index = MetadataChange::CreateIndex { spec: index_spec(), if_not_exists: false };
-    let value = cluster(&[create_view(), drop_view("t"), index]);
-    assert_eq!(value.encode()[0], 7, "the previous release reads a schema without views");
+    let value = before_upgrade(cluster(&[create_view(), drop_view("t"), index]));
+    assert_eq!(value.encode()[0], 7, "format 11 is written only while there is a view");
     let value = after(value, &[create_view()]);
     assert_eq!(value.schema.keyspaces["app"].tables["t"].views[0].id, IndexId(2));
 }
@@ -73,7 +73,7 @@ fn format_11_is_stable() {
         view.selected = Some([ColumnId(1), ColumnId(2)].into());
         view.options.insert("cdc".to_owned(), "false".to_owned());
     });
-    let value = cluster(&[create_view(), other]);
+    let value = before_upgrade(cluster(&[create_view(), other]));
     let golden = golden(include_str!("../../golden/metadata-11.hex"));
     assert_eq!(hex::encode(value.encode()), hex::encode(&golden), "a new format needs a version");
     assert_eq!(ClusterMetadata::decode(&golden), Ok(value));

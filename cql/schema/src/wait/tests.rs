@@ -83,5 +83,7 @@ fn waits_are_set_only_at_their_epoch_and_have_a_stable_format() {
     let late = change.apply(&altered(value.clone(), 50), ChangeId(1));
     assert_eq!(late, Err(ChangeDeclined::Nothing));
     let value = after(value, &[change]);
-    assert_eq!(wait_s(&ClusterMetadata::decode(&value.encode()).unwrap()), 40);
+    for value in [value.clone(), crate::testing::before_upgrade(value)] {
+        assert_eq!(wait_s(&ClusterMetadata::decode(&value.encode()).unwrap()), 40);
+    }
 }

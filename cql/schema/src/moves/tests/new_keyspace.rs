@@ -56,7 +56,7 @@ fn a_cancelled_removal_gives_the_member_its_rows_by_a_move() {
 }
 
 #[test]
-fn only_a_keyspace_that_would_block_needs_the_new_format() {
+fn only_a_keyspace_that_would_block_skips_owners() {
     for replication_factor in [2, 3] {
         assert!(!after(removing(), &[create_keyspace("new", replication_factor)]).skips_owners());
     }
@@ -66,16 +66,9 @@ fn only_a_keyspace_that_would_block_needs_the_new_format() {
 }
 
 #[test]
-fn format_13_is_stable() {
-    let eleventh = golden(include_str!("../../../golden/metadata-11.hex"));
-    let mut value = ClusterMetadata::decode(&eleventh).unwrap();
-    value.layouts[0].skipped.insert("db".to_owned(), vec![member(2).host]);
-    let layouts = value.layouts.len();
-    let added = golden(&format!(
-        "0000{layouts:02x}01026462011000000000000000000000000000000002{}",
-        "00".repeat(layouts - 1)
-    ));
-    let bytes = [&[13], &eleventh[1..], &added[..]].concat();
-    assert_eq!(hex::encode(value.encode()), hex::encode(&bytes));
-    assert_eq!(ClusterMetadata::decode(&bytes), Ok(value));
+fn such_a_keyspace_is_refused_until_the_upgrade_is_finished() {
+    let value = before_upgrade(removing());
+    let refused = refusal(&value, &create_keyspace("new", 1));
+    assert!(matches!(refused, ChangeError::Unsupported { .. }), "{refused}");
+    assert!(!after(value, &[create_keyspace("new", 3)]).skips_owners());
 }
