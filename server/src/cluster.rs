@@ -6,7 +6,6 @@
 //! generation), and installed metadata is already on disk. Liveness orders and excludes replicas,
 //! but never changes ownership.
 
-mod features;
 mod history;
 mod outsiders;
 mod phase;
@@ -28,7 +27,6 @@ use schema::{Member, PeerMetadata, Snapshot, Wait};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
-pub use self::features::{Feature, Features};
 use self::history::History;
 pub use self::history::{BY_ROLE, EVENTS_MAX, Event, EventKind, NodeHistory};
 use self::outsiders::Outsiders;
@@ -59,8 +57,6 @@ pub struct Cluster {
     default_conflicts: Mutex<BTreeMap<HostId, String>>,
     /// What each node reports about acknowledged writes that may be lost.
     losses: Mutex<BTreeMap<HostId, String>>,
-    /// The features that each node has announced.
-    features: ArcSwap<BTreeMap<HostId, Features>>,
     /// When each down node was first seen to be down.
     silent: Mutex<BTreeMap<HostId, Instant>>,
     /// The nodes that were live at some earlier time since this node started.
@@ -107,7 +103,6 @@ impl Cluster {
             clock_bounds: Mutex::default(),
             default_conflicts: Mutex::default(),
             losses: Mutex::default(),
-            features: ArcSwap::default(),
             silent: Mutex::default(),
             heard: Mutex::default(),
             relays: Mutex::default(),
@@ -172,6 +167,14 @@ impl Cluster {
     /// Returns the metadata epoch, or 0 if there is no metadata yet.
     pub fn epoch(&self) -> u64 {
         *self.epoch.borrow()
+    }
+
+    /// Whether the upgrade to this release is finished, so that no node runs the previous one.
+    ///
+    /// A node closes the connection on a message that it does not know, and cannot start with data
+    /// that it cannot read. So code that sends or stores something new checks this first.
+    pub fn is_upgraded(&self) -> bool {
+        self.snapshot.load().as_ref().is_some_and(|snapshot| snapshot.value.is_upgraded)
     }
 
     /// Returns the version of the latest metadata, or `None` if there is no metadata yet.

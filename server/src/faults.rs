@@ -401,6 +401,8 @@ pub struct TestingConfig {
     pub commit_delay_ms: u64,
     /// Shortens the downtime that `node.on_empty_disk = "replace"` waits for.
     pub replace_after_s: Option<u64>,
+    /// Forms a cluster whose upgrade is unfinished, and postpones its end after each start.
+    pub upgrade_after_s: u64,
     /// A file with the number of milliseconds by which a test has advanced the wall clock.
     pub clock_file: Option<std::path::PathBuf>,
     /// The host id of a new data directory. Host ids decide the ring, so a test can repeat one.

@@ -26,6 +26,7 @@ mod replacement;
 pub(crate) mod reports;
 mod seeds;
 mod twins;
+mod upgrade;
 pub mod witness;
 
 use std::collections::BTreeMap;
@@ -138,6 +139,9 @@ pub struct FormationSettings {
     pub is_ring_ordered: bool,
     /// Whether the cluster requires TLS and a login. Such a node joins no open cluster either.
     pub is_secured: bool,
+    /// Fault injection: unless this is zero, a new cluster begins with the previous release's
+    /// formats, and a node finishes the upgrade only after it has run for so long.
+    pub upgrade_delay: Duration,
 }
 
 /// A node's addresses and its location in the topology.
@@ -159,6 +163,7 @@ type Found = Vec<(String, Option<PeerReply>)>;
 impl Membership {
     /// Runs until the task is dropped, or until the cluster refuses this node's directory.
     pub async fn run(&self) -> DirectoryRefused {
+        let may_upgrade_at = self.clock.now() + self.terms.upgrade_delay;
         let mut listens_since = self.clock.now();
         let mut all_answered_at = None;
         let mut looked_at = None;
@@ -214,6 +219,9 @@ impl Membership {
                     Box::pin(self.follow_replacement(&mut predecessor, starting_for)).await;
                 has_share = has_share || self.ask_for_share().await;
                 is_weighed = is_weighed || self.ask_for_weight().await;
+                if now >= may_upgrade_at {
+                    Box::pin(self.finish_upgrade(!was_ready)).await;
+                }
                 is_accepted = is_accepted || self.forget_lone_writes().await;
             }
             let is_calm =
@@ -462,7 +470,9 @@ impl Membership {
         if self.clock.now().saturating_duration_since(since) < turn {
             return Phase::Forming { obstacle: None };
         }
-        let founding = self.founding();
+        let is_current = |reply: &PeerReply| !reply.from.is_previous_release;
+        let is_upgraded = found.iter().all(|(_, reply)| reply.as_ref().is_some_and(is_current));
+        let founding = self.founding(is_upgraded);
         let deadline = self.clock.now() + PROPOSE_WAIT;
         match self.proposals.form(&stores, &founding, deadline).await {
             Ok(()) => Phase::Registering { obstacle: None },
@@ -470,7 +480,7 @@ impl Membership {
         }
     }
 
-    fn founding(&self) -> InitialMetadata {
+    fn founding(&self, is_upgraded: bool) -> InitialMetadata {
         let FormationSettings { name, partitions, claim_spread, nodes_min, is_secured, .. } =
             self.terms.clone();
         let key = self.random.next_key();
@@ -482,6 +492,7 @@ impl Membership {
             claim_spread,
             nodes_min,
             is_secured,
+            is_upgraded: is_upgraded && self.terms.upgrade_delay.is_zero(),
             member: self.member(),
             secrets: Secrets { current: Secret { id: 0, key }, previous: None },
         }

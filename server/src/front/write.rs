@@ -26,7 +26,6 @@ use super::request::{Done, InFlightRequest, Outcome};
 use super::running::cancelled;
 use super::static_row::Returning;
 use super::{Front, errors};
-use crate::cluster::Feature;
 use crate::coord::{
     Coordinator, ROWS_AT_ONCE, RangeDeleter, RowError, WriteError, WriteResult, WrittenRow,
 };
@@ -84,7 +83,7 @@ impl Front {
             Self::hide_stored_values(&mut writes);
         }
         let is_checked = writes.iter().any(|write| write.is_guarded() || write.is_strict());
-        if is_checked && self.parts.cluster.any_member_lacks(Feature::Release018) {
+        if is_checked && !self.parts.cluster.is_upgraded() {
             Self::remove_checks(&mut writes);
         }
         let rows: usize = writes.iter().map(|write| write.changes.len()).sum();

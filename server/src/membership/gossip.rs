@@ -1,9 +1,9 @@
 //! Gossip: detects failed nodes and peers that have newer metadata.
 //!
 //! `chitchat` spreads heartbeats and a few keys per node over the internode connections. The keys
-//! hold the node's metadata version, schema version, default conflict mode,
-//! write time bound and place, and whether it serves clients. `chitchat` also runs a phi accrual
-//! failure detector. Its verdict is only a suspicion, which `liveness` confirms with probes:
+//! hold the node's metadata version, schema version, default conflict mode, write time bound and
+//! place, and whether it serves clients. `chitchat` also runs a phi accrual failure detector. Its
+//! verdict is only a suspicion, which `liveness` confirms with probes:
 //!
 //! ```text
 //! suspect --direct probe fails--> indirect probes via two peers --all fail, twice--> down
@@ -44,6 +44,7 @@ use tokio::time::MissedTickBehavior;
 use transport::{ANY_CONTACT, Internode};
 
 use super::liveness::{Liveness, LivenessChange, Outcome};
+use super::upgrade::DIVISIBLE;
 use super::witness::Witness;
 use crate::clock::Clock;
 use crate::cluster::{Cluster, Phase, RefusalKind};
@@ -80,9 +81,6 @@ const CONFLICT_KEY: &str = "conflict";
 
 /// The gossip key for the write time bound that a node's store has persisted.
 const BOUND_KEY: &str = "bound";
-
-/// A key that 0.1.7 checks before it forwards a divisible write, and its value.
-const DIVISIBLE: (&str, &str) = ("divisible", "1");
 
 /// The gossip key for the place of a node's store.
 const PLACE_KEY: &str = "place";
@@ -572,11 +570,7 @@ mod tests {
             let state = live.borrow().get(node.chitchat_id()).cloned();
             state.map(|state| state.get("divisible") == Some("1"))
         };
-        assert_eq!(
-            heard_of(&new).await,
-            Some(true),
-            "it has no metadata yet"
-        );
+        assert_eq!(heard_of(&new).await, Some(true), "it has no metadata yet");
         assert_eq!(heard_of(&old).await, None, "heartbeats without keys do not count");
         old.with_chitchat(|it| it.self_node_state().set(CLIENTS_KEY, SERVED)).await;
         assert_eq!(heard_of(&old).await, Some(false));

@@ -71,7 +71,7 @@ impl Predecessor {
 impl Membership {
     /// Returns the change that registers this new node as a standby, if it should be one.
     pub(super) async fn standby_change(&self, value: &ClusterMetadata) -> Option<MetadataChange> {
-        if self.replacement.mode == OnEmptyDisk::Join || !value.needs_replacements_format() {
+        if self.replacement.mode == OnEmptyDisk::Join || !value.records_replacements() {
             return None;
         }
         let name = self.replacement.name.clone();

@@ -231,8 +231,7 @@ impl PeerHandler {
                 self.vote(from.host, received.body, Some(base)).await
             }
             PeerRequest::Propose => {
-                let outcome =
-                    self.proposals.propose_forwarded(from.host, &received.body, wait).await?;
+                let outcome = self.proposals.propose_forwarded(from, &received.body, wait).await?;
                 Ok(with_body(PeerAnswer::Proposed, encode(&outcome)))
             }
             PeerRequest::HighestEpoch { store } => self.highest_bound(store),

@@ -41,7 +41,12 @@ impl Handshake for NodeHandshake {
             epoch: self.cluster.epoch(),
             wall_us: self.clock.wall_us(),
             class,
+            is_previous_release: false,
         }
+    }
+
+    fn is_upgraded(&self) -> bool {
+        self.cluster.is_upgraded()
     }
 
     fn met(&self, peer: &Hello) {

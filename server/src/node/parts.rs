@@ -408,6 +408,10 @@ impl NodeParts {
                 nodes_min: cluster.nodes_needed(),
                 is_ring_ordered: cluster.ordered_ring,
                 is_secured: self.auth.is_strict(),
+                #[cfg(feature = "faults")]
+                upgrade_delay: Duration::from_secs(self.config.testing.upgrade_after_s),
+                #[cfg(not(feature = "faults"))]
+                upgrade_delay: Duration::ZERO,
             },
             weight: self.config.node.weight,
             replacement: ReplacementSettings::new(

@@ -79,6 +79,9 @@ pub struct Hello {
     pub wall_us: i64,
     /// What the connection is for.
     pub class: Class,
+    /// Whether the sender runs the previous release. The receiver sets it from the frame's body.
+    #[serde(skip)]
+    pub is_previous_release: bool,
 }
 
 /// A request from one node to another.

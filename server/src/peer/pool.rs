@@ -53,6 +53,11 @@ pub trait Handshake: Send + Sync + 'static {
         PauseWatch::default()
     }
 
+    /// Whether the cluster's upgrade is finished, so that only this release is admitted.
+    fn is_upgraded(&self) -> bool {
+        false
+    }
+
     /// Called once a peer's release is known, with the reason if it is refused.
     fn checked_release(&self, _peer: SocketAddr, _refusal: Option<&str>) {}
 

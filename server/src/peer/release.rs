@@ -1,4 +1,5 @@
-//! Keeps nodes of the releases before 0.1.7 from completing a handshake.
+//! Keeps nodes of the releases before 0.1.7 from completing a handshake. Once the upgrade is
+//! finished, 0.1.7 is refused too.
 //!
 //! All releases have the same [`PROTOCOL`](super::PROTOCOL). Those after 0.1.4 name themselves in
 //! the body of their [`Hello`].
@@ -35,6 +36,11 @@ pub(super) async fn write_hello(
     writer.write_all(&out).await
 }
 
+/// Adds what the body of a received `Hello` says about its sender's release.
+pub(super) fn with_release(hello: Hello, body: &[u8]) -> Hello {
+    Hello { is_previous_release: body.first() == Some(&PREVIOUS), ..hello }
+}
+
 /// Whether the sender of a `Hello` with this body exchanges places.
 pub(super) fn has_places(body: &[u8]) -> bool {
     body.get(1) == Some(&1)
@@ -52,12 +58,19 @@ pub(super) fn compresses(local: &dyn Handshake, body: &[u8]) -> bool {
 pub(super) fn check(local: &dyn Handshake, hello: &Hello, body: &[u8]) -> Result<(), String> {
     let peer = hello.internode;
     let is_supported = body.first().is_some_and(|release| *release >= PREVIOUS);
-    let refusal = (!is_supported).then(|| {
-        format!(
+    let refusal = if !is_supported {
+        Some(format!(
             "{peer} runs a release before 0.1.7: upgrade all nodes to 0.1.7 first, or stop all \
              nodes and then upgrade them; see docs/how-to/upgrade.md"
-        )
-    });
+        ))
+    } else if hello.is_previous_release && local.is_upgraded() {
+        Some(format!(
+            "{peer} runs 0.1.7, but all members of this cluster have run 0.1.8, so there is no way \
+             back: upgrade that node; see docs/how-to/upgrade.md"
+        ))
+    } else {
+        None
+    };
     local.checked_release(peer, refusal.as_deref());
     refusal.map_or(Ok(()), Err)
 }

@@ -38,6 +38,7 @@ impl Handshake for FixedHello {
             epoch: 0,
             wall_us: 0,
             class,
+            is_previous_release: false,
         }
     }
 

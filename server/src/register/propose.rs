@@ -38,9 +38,9 @@ use tokio::time::{Instant, sleep_until};
 use self::timeouts::RoundTimer;
 use super::metadata_cache::MetadataCache;
 use crate::clock::{Clock, Random};
-use crate::cluster::{Cluster, Feature};
+use crate::cluster::Cluster;
 use crate::peer::{
-    Call, CallError, CallFailure, Class, PeerAnswer, PeerRequest, Peers, Refusal, decode,
+    Call, CallError, CallFailure, Class, Hello, PeerAnswer, PeerRequest, Peers, Refusal, decode,
 };
 use crate::store::commit::CommitHandle;
 
@@ -258,14 +258,21 @@ impl Proposals {
         &self.metadata_cache
     }
 
-    /// Proposes a change that another node forwarded.
+    /// Proposes a change that another node forwarded. After a refusal, that node proposes it.
     pub async fn propose_forwarded(
         &self,
-        from: HostId,
+        from: &Hello,
         body: &[u8],
         wait: Duration,
     ) -> Result<Outcome, Refusal> {
-        let named = IdentifiedChange { author: Some(from), ..decode(body)? };
+        let named = IdentifiedChange { author: Some(from.host), ..decode(body)? };
+        // The previous release encodes definitions differently. It must not join after the upgrade,
+        // even over a connection from before.
+        if from.is_previous_release
+            && (named.change.may_grow_schema() || self.cluster.is_upgraded())
+        {
+            return Err(Refusal::NotReady);
+        }
         Ok(self.propose_here(named, SchemaLimits::STATEMENT, self.clock.now() + wait).await)
     }
 
@@ -345,7 +352,9 @@ impl Proposals {
 
     /// Forwards a change to the lowest live acceptor, unless that is this node.
     async fn forward(&self, named: &IdentifiedChange, deadline: Instant) -> Forwarded {
-        let Some(to) = self.lowest_acceptor() else {
+        // The previous release encodes definitions differently.
+        let is_readable = self.cluster.is_upgraded() || !named.change.may_grow_schema();
+        let Some(to) = self.lowest_acceptor().filter(|_| is_readable) else {
             return Forwarded::Open { may_have_applied: false };
         };
         let call =
@@ -368,21 +377,12 @@ impl Proposals {
         Forwarded::Open { may_have_applied }
     }
 
-    /// Fails if a change raises the metadata to a format that some node may not read.
-    fn check_format(
+    /// Fails if a change raises the metadata format while nodes of a refused release may read it.
+    fn check_outdated(
         &self,
         current: &ClusterMetadata,
         next: &ClusterMetadata,
     ) -> Result<(), ChangeError> {
-        if next.skips_owners()
-            && !current.skips_owners()
-            && !self.cluster.all_support(next, Feature::Release018)
-        {
-            let why = "a keyspace with so few replicas would depend on a node that is being \
-                       removed: create it after the removal, or when all nodes are up and run \
-                       0.1.8 or later";
-            return Err(ChangeError::Unsupported { why: why.to_owned() });
-        }
         // The first byte is the format.
         if let Some(why) = self.cluster.outdated_obstacle(self.clock.now())
             && next.encode()[0] > current.encode()[0]
@@ -424,7 +424,7 @@ impl Proposals {
                     return Err(ChangeDeclined::Refused(ChangeError::NoHost { host }));
                 }
                 let next = change.apply_within(&current, id, limits)?;
-                self.check_format(&current, &next)?;
+                self.check_outdated(&current, &next)?;
                 Ok(next)
             }
             None => Err(ChangeDeclined::Nothing),

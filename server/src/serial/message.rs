@@ -1,7 +1,7 @@
 //! The bodies of the internode messages of conditional statements, in the postcard encoding.
 //!
-//! Enum variants may only be appended. Any other change needs a new
-//! [`Feature`](crate::cluster::Feature).
+//! Enum variants may only be appended. Any other change must wait for
+//! [`Cluster::is_upgraded`](crate::cluster::Cluster::is_upgraded).
 
 use bytes::Bytes;
 use ring::HostId;

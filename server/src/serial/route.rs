@@ -24,7 +24,6 @@ use super::group::Group;
 use super::message::{Failure, Forwarded, ForwardedAction, encode};
 use super::queue::{Action, Statement};
 use super::{Serial, SerialError};
-use crate::cluster::Feature;
 use crate::coord::Hosts;
 use crate::peer::{Body, CallError, Class, PeerRequest, Refusal};
 
@@ -215,11 +214,9 @@ impl Serial {
         let is_write = statement.plan().is_some();
         match self.send_forwarded(group, to, body, is_write, statement.deadline).await {
             // The proposer parses the text again, so it refuses CQL that its release lacks.
-            Err(SerialError::Invalid(cause))
-                if !self.cluster.supports(host, Feature::Release018) =>
-            {
+            Err(SerialError::Invalid(cause)) if !self.cluster.is_upgraded() => {
                 Err(SerialError::Invalid(format!(
-                    "{cause}; the key's proposer runs an earlier release, so a conditional \
+                    "{cause}; the key's proposer may run an earlier release, so a conditional \
                      statement can use new CQL such as USING EXPIRY only after the upgrade"
                 )))
             }

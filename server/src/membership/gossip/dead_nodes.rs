@@ -186,7 +186,6 @@ mod tests {
     use super::super::start;
     use super::super::tests::options;
     use super::*;
-    use crate::cluster::{Feature, Features};
 
     /// Gossiping nodes in one process. Nodes 1 and 2 never stop.
     struct Network {
@@ -233,8 +232,7 @@ mod tests {
                 let live = node.with_chitchat(|it| it.live_nodes_watcher().borrow().clone()).await;
                 assert!(live.keys().eq(all.map(ChitchatHandle::chitchat_id)), "{:?}", live.keys());
                 for state in live.values() {
-                    let features = Features::from_gossip(|key| state.get(key));
-                    assert_eq!(features, Features::from_iter(Feature::ALL));
+                    assert_eq!(state.get("divisible"), Some("1"));
                 }
             }
         }

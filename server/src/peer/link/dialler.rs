@@ -122,7 +122,7 @@ impl Dialler {
                 let welcome = check_welcome(&mine, &theirs);
                 self.local.dialed(self.address, welcome.as_ref().err().map(String::as_str));
                 welcome?;
-                let peer = Arc::new(theirs);
+                let peer = Arc::new(release::with_release(theirs, &body));
                 let compresses = release::compresses(self.local.as_ref(), &body);
                 Ok((Connection { frames, writer, heard, peer, compresses, renewal }, body))
             }

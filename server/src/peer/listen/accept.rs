@@ -140,7 +140,9 @@ async fn welcome(
     };
     let mut frames = frames(reader, bytes_max);
     let (theirs, body) = match frames.next().await? {
-        Ok(Frame { head: Head::Hello(theirs), body }) => (theirs, body),
+        Ok(Frame { head: Head::Hello(theirs), body }) => {
+            (release::with_release(theirs, &body), body)
+        }
         // A node with a secret tries TLS first.
         Err(_) if frames.read_buffer().first() == Some(&TLS_FIRST_BYTE) => return None,
         // The remote end may not be a Starling node at all, so this is not logged.

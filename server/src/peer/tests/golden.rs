@@ -271,6 +271,7 @@ fn frame_heads_keep_their_bytes() {
         epoch: 5,
         wall_us: 4,
         class: Class::Gossip,
+        is_previous_release: false,
     };
     let (id, epoch, wait_ms) = (1, 2, 3);
     let place = ring::RunPosition { run: ring::RunId(7), sequence: 8 };

@@ -2,7 +2,7 @@
 
 use ring::StoreId;
 use ring::register::{Accept, Acceptors, Ballot, Generation, Prepare, Refusal, Stores, Verdict};
-use schema::testing::{founded, golden};
+use schema::testing::{before_upgrade, founded, golden};
 
 use super::*;
 use crate::faults::Faults;
@@ -36,7 +36,7 @@ fn prepare(counter: u64) -> RegisterRequest<ClusterMetadata> {
 }
 
 fn accept(counter: u64) -> RegisterRequest<ClusterMetadata> {
-    RegisterRequest::Accept(Accept { ballot: ballot(counter), value: founded(1) })
+    RegisterRequest::Accept(Accept { ballot: ballot(counter), value: before_upgrade(founded(1)) })
 }
 
 type Request = RegisterRequest<ClusterMetadata>;

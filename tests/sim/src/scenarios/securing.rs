@@ -176,6 +176,7 @@ impl Handshake for Stranger {
             epoch: 0,
             wall_us: 0,
             class,
+            is_previous_release: false,
         }
     }
 
