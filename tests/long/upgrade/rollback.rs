@@ -15,7 +15,7 @@ const LOST_TIME: Duration = Duration::from_secs(7);
 fn each_release_is_a_witness_of_the_other() -> Result<()> {
     let ((old, _directory), new) = (released(PREVIOUS)?, place::binary()?);
     let mut cluster = cluster_of(&old).nodes(2).listed(&[log::ROLLED_BACK]).start()?;
-    for (round, [witness, victim]) in [[&old, &new], [&new, &old]].into_iter().enumerate() {
+    for (round, [witness, victim]) in [[&new, &old], [&old, &new]].into_iter().enumerate() {
         restart_with(&mut cluster, 0, witness)?;
         cluster.node(1).stop()?;
         cluster.node(1).back_up()?;
@@ -27,7 +27,7 @@ fn each_release_is_a_witness_of_the_other() -> Result<()> {
         cluster.node(1).go_back()?;
         start_and_wait(&mut cluster, 1)?;
     }
-    restart_with(&mut cluster, 1, &new)?;
+    restart_with(&mut cluster, 0, &new)?;
     assert_eq!(cluster.node(1).log()?.matches(log::ROLLED_BACK).count(), 2);
     ensure!(!cluster.node(0).log()?.contains(log::ROLLED_BACK), "an intact store was renewed");
     cluster.finish()

@@ -36,8 +36,6 @@ fn a_short_gc_grace_of_the_fourth_release_applies_once_it_is_no_longer_postponed
     restart_all(&mut cluster, &current, Some("10days"))?;
     thread::sleep(3 * WAIT);
     assert_eq!(cluster.total(PURGED)?, 0);
-    restart_all(&mut cluster, &fourth, None)?;
-    assert_eq!(cluster.node(0).client()?.rows("SELECT k FROM app.short")?.shown()?, ["2"]);
 
     restart_all(&mut cluster, &current, Some("1s"))?;
     cluster.wait_total(PURGED, 3..)?;

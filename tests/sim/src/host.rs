@@ -479,6 +479,9 @@ impl Host {
             // This also lowers the size from which rows are relayed.
             config.testing.large_bytes.get_or_insert(1 << 10);
         }
+        if plan.begins_before_upgrade(self.seed) {
+            config.testing.upgrade_after_s = 2 + self.seed % 9;
+        }
         config.testing.planted = self.planted;
         config
     }

@@ -209,6 +209,11 @@ impl Plan {
         matches!(self, Self::Conditional(_) | Self::Changes(_)) && may_differ && seed % 4 < 2
     }
 
+    /// Whether the cluster begins with the previous release's formats, and changes them in the run.
+    pub(crate) fn begins_before_upgrade(self, seed: u64) -> bool {
+        matches!(self, Self::Rows | Self::Definitions | Self::Moves) && matches!(seed % 11, 3 | 7)
+    }
+
     /// Whether replicas store no hints.
     pub(crate) fn forgets_hints(self, seed: u64) -> bool {
         match self {
