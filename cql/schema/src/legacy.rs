@@ -23,10 +23,12 @@
 //!
 //! Invariant: a value gets exactly the bytes and the schema version that 0.1.7 gives it.
 
+mod bare_table;
 mod read;
 mod shapes;
 mod write;
 
+pub use self::bare_table::BareTable;
 pub use self::read::MetadataV1;
 pub(crate) use self::read::decode;
 pub(crate) use self::write::{check_fits, encode, encode_schema};

@@ -70,7 +70,7 @@ pub use index_change::{INDEX_NAME_BYTES_MAX, INDEXES_MAX, IndexSpec};
 pub use key_range::{KeyRange, Order};
 pub use keys::{PartitionPrefix, RowKey, RowKeyError, TableEpoch};
 pub use layout::{DatacenterOwners, Layout, Leaving, PartitionState};
-pub use legacy::MetadataV1;
+pub use legacy::{BareTable, MetadataV1};
 pub use moves::LAYOUTS_MAX;
 pub use page_rows::{PagePart, PageRows};
 pub use pushdown::{Omitted, Pushdown, StoredRow};

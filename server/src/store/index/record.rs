@@ -15,8 +15,8 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 use ring::StoreId;
 use schema::{
-    ColumnId, ColumnKind, Index, IndexId, KeyRange, Order, Similarity, TERM_VERSION, Table,
-    VIEW_TERM_VERSION,
+    BareTable, ColumnId, ColumnKind, Index, IndexId, KeyRange, Order, Similarity, TERM_VERSION,
+    Table, VIEW_TERM_VERSION,
 };
 use serde::{Deserialize, Serialize};
 
@@ -97,6 +97,7 @@ impl Definition {
     /// Returns the value of the record.
     pub fn encode(&self, progress: &Progress) -> Vec<u8> {
         let Self { store, table, index } = self;
+        let table = BareTable::from(table);
         let encoded = match index {
             IndexSubject::Index(index) => {
                 postcard::to_stdvec(&(OF_INDEX, store, table, index, progress))
@@ -110,7 +111,7 @@ impl Definition {
 
     /// Decodes a record. Returns `None` if this release cannot use it.
     pub fn decode(value: &[u8]) -> Option<(Self, Progress)> {
-        let ((versions, store, table), rest): (((u8, u32), _, _), _) =
+        let ((versions, store, table), rest): (((u8, u32), _, BareTable), _) =
             postcard::take_from_bytes(value).ok()?;
         let (index, progress) = match versions {
             OF_INDEX => {
@@ -123,7 +124,7 @@ impl Definition {
             }
             _ => return None,
         };
-        Some((Self { store, table, index }, progress))
+        Some((Self { store, table: table.into(), index }, progress))
     }
 }
 
@@ -155,4 +156,31 @@ pub fn stored_ids(engine: &dyn Engine) -> Result<BTreeSet<IndexId>, EngineError>
         entry::range(id).end().map_or(Seek::Stop, |end| Seek::To(end.to_vec()))
     })?;
     Ok(ids)
+}
+
+#[cfg(test)]
+mod tests {
+    use schema::testing::golden;
+    use types::CqlType;
+
+    use super::*;
+
+    /// What 0.1.7 has stored after the versions, for the index `i` on the column `v` of
+    /// `app.t (k int PRIMARY KEY, n counter, v int)`.
+    const RELEASED: &str = "9ac58c82fbdecdaae4d0b4ddeda5e4a3cbb8030000036170700174030000b885
+                            060301016b00000602016e020f01030176020600040000000169030600000000
+                            000000000001";
+
+    #[test]
+    fn a_record_has_the_bytes_of_the_previous_release() {
+        let record = [postcard::to_stdvec(&OF_INDEX).unwrap(), golden(RELEASED)].concat();
+        let (mut definition, progress) = Definition::decode(&record).unwrap();
+        assert_eq!(definition.table.column("n").unwrap().ty, CqlType::Counter);
+        assert_eq!(definition.index.name(), "i");
+        assert_eq!(progress, Progress { cursor: None, entries: 1 });
+
+        // The table of a new record comes from the metadata, where it has its indexes.
+        definition.table.indexes.extend(definition.index.as_index().cloned());
+        assert_eq!(definition.encode(&progress), record);
+    }
 }
