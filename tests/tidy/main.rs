@@ -6,6 +6,7 @@ mod circles;
 mod crates;
 mod layers;
 mod manual;
+mod plain_lines;
 mod purity;
 mod text;
 
