@@ -135,7 +135,7 @@ mod tests {
     use crate::Snapshot;
     use crate::testing::{golden, host};
 
-    /// Until this format is released, a new field changes the golden file and the version below.
+    /// Until this format is released, a new field changes the golden files.
     #[test]
     fn the_current_format_and_its_schema_version_are_stable() {
         let old = golden(include_str!("../golden/released-views.hex"));
@@ -145,10 +145,13 @@ mod tests {
         value.access = Arc::new(crate::access::Access::secured());
         let identities = &mut Arc::make_mut(&mut value.access).identities;
         identities.insert("spiffe://x/a".to_owned(), crate::access::ADMIN.to_owned());
+        let version = Snapshot::new(value.clone()).unwrap().schema_version;
         let bytes = golden(include_str!("../golden/metadata-13.hex"));
-        assert_eq!(hex::encode(value.encode()), hex::encode(&bytes));
-        assert_eq!(ClusterMetadata::decode(&bytes).as_ref(), Ok(&value));
-        let version = Snapshot::new(value).unwrap().schema_version;
-        assert_eq!(version.to_string(), "VERSION13");
+        let expected = golden(include_str!("../golden/schema-version-13.hex"));
+        assert_eq!(
+            [hex::encode(value.encode()), hex::encode(version)],
+            [hex::encode(&bytes), hex::encode(expected)]
+        );
+        assert_eq!(ClusterMetadata::decode(&bytes), Ok(value));
     }
 }
