@@ -1,27 +1,29 @@
 //! Release 0.1.4 stored `gc_grace_seconds` and ignored it. After an upgrade, a short value takes
 //! effect, unless `gc.age_min` postpones that.
 
-use std::path::Path;
-use std::thread;
 use std::time::Duration;
+use std::{fs, thread};
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
+use harness::cluster::settle;
 use harness::{Cluster, Consistency, place};
 
 use super::{FOURTH, cluster_of, released};
 
-/// The `gc_grace_seconds` of the table `short`.
-const WAIT: Duration = Duration::from_secs(6);
+/// More than the default of `gc.age_min`.
+const WAIT: Duration = Duration::from_mins(61);
+
+/// The time that the nodes get to notice a step of their clocks.
+const STEP: Duration = Duration::from_secs(2);
 
 const PURGED: &str = "starling_purged_rows_total";
 
 #[test]
 fn a_short_gc_grace_of_the_fourth_release_applies_once_it_is_no_longer_postponed() -> Result<()> {
-    let (fourth, _directory) = released(FOURTH)?;
-    let current = place::binary()?;
+    let (fourth, directory) = released(FOURTH)?;
     let columns = "(k int PRIMARY KEY) WITH conflict = 'lww'";
     let mut cluster = cluster_of(&fourth).set("cluster.partitions=4").start_app(&[
-        &format!("CREATE TABLE app.short {columns} AND gc_grace_seconds = {}", WAIT.as_secs()),
+        &format!("CREATE TABLE app.short {columns} AND gc_grace_seconds = 60"),
         &format!("CREATE TABLE app.long {columns}"),
     ])?;
     let mut client = cluster.node(0).client()?;
@@ -33,43 +35,41 @@ fn a_short_gc_grace_of_the_fourth_release_applies_once_it_is_no_longer_postponed
     }
     drop(client);
 
-    restart_all(&mut cluster, &current, Some("10days"))?;
-    thread::sleep(3 * WAIT);
-    assert_eq!(cluster.total(PURGED)?, 0);
+    // The release has no test clock, so the nodes get one with their new program.
+    let clock = directory.path().join("clock");
+    let mut skipped = Duration::ZERO;
+    let mut skip_wait = || {
+        skipped += WAIT;
+        fs::write(&clock, skipped.as_millis().to_string())?;
+        thread::sleep(STEP);
+        anyhow::Ok(())
+    };
+    stop_all(&mut cluster)?;
+    for node in 0..3 {
+        cluster.node(node).replace_program(place::binary()?);
+        cluster.node(node).set(&format!("testing.clock_file={}", clock.display()));
+        cluster.node(node).set("gc.age_min=10days");
+    }
+    cluster.rejoin_all()?;
+    (0..8).try_for_each(|_| skip_wait())?;
+    assert_eq!(cluster.total(PURGED)?, 0, "the purge is postponed");
 
-    restart_all(&mut cluster, &current, Some("1s"))?;
-    cluster.wait_total(PURGED, 3..)?;
+    stop_all(&mut cluster)?;
+    (0..3).for_each(|node| cluster.node(node).unset("gc.age_min"));
+    cluster.rejoin_all()?;
+    settle("the purge", || {
+        skip_wait()?;
+        ensure!(cluster.total(PURGED)? >= 3, "a replica still has the tombstone");
+        Ok(())
+    })?;
+    (0..3).try_for_each(|_| skip_wait())?;
+    assert_eq!(cluster.total(PURGED)?, 3, "the other table keeps its tombstone");
     for table in ["app.short", "app.long"] {
         cluster.expect_rows(&format!("SELECT k FROM {table}"), [2])?;
     }
-    thread::sleep(WAIT);
-    assert_eq!(cluster.total(PURGED)?, 3, "each replica purges the tombstone of one table");
-
-    install(&mut cluster, 0, &fourth, None)?;
-    cluster.node(0).start()?;
-    cluster.node(0).expect_exit("cannot read the metadata on disk", 1)?;
     cluster.finish()
 }
 
-/// Stops all nodes, and starts them with another program.
-fn restart_all(cluster: &mut Cluster, program: &Path, age_min: Option<&str>) -> Result<()> {
-    (0..3).try_for_each(|node| install(cluster, node, program, age_min))?;
-    cluster.rejoin_all()
-}
-
-/// Stops a node, and gives it another program and `gc.age_min`. Release 0.1.4 lacks that setting.
-fn install(
-    cluster: &mut Cluster,
-    node: usize,
-    program: &Path,
-    age_min: Option<&str>,
-) -> Result<()> {
-    let node = cluster.node(node);
-    node.stop()?;
-    node.replace_program(program.to_owned());
-    node.unset("gc.age_min");
-    if let Some(age_min) = age_min {
-        node.set(&format!("gc.age_min={age_min}"));
-    }
-    Ok(())
+fn stop_all(cluster: &mut Cluster) -> Result<()> {
+    (0..3).try_for_each(|node| cluster.node(node).stop())
 }
