@@ -25,6 +25,7 @@ mod estimates;
 mod events;
 mod execute;
 mod framing;
+mod legacy;
 mod listen;
 mod memory;
 mod nearest;

@@ -8,6 +8,7 @@ mod layers;
 mod manual;
 mod plain_lines;
 mod purity;
+mod releases;
 mod text;
 
 use std::fs;

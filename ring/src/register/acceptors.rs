@@ -135,8 +135,7 @@ impl Acceptors {
         Self { since, now, before: Some(self.now.clone()) }
     }
 
-    /// Whether the last change did more than replace one store. Releases before 0.1.6 cannot read
-    /// such acceptors.
+    /// Whether the last change did more than replace one store.
     pub fn is_wide_change(&self) -> bool {
         self.before.as_ref().is_some_and(|before| {
             let added = self.now.0.iter().filter(|store| !before.contains(**store)).count();

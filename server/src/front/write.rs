@@ -17,15 +17,15 @@ use std::time::Duration;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use plan::{Changes, ChangesRead, PlanError, ResultFormat, WritePlan};
-use repair::version::{Change, ColumnChange, Guard};
-use schema::{Order, PartitionWrite, RangeRead, ReplicaMutation, RowCopy, RowKey, RowRead, Table};
+use repair::version::{Change, Guard};
+use schema::{Order, PartitionWrite, RangeRead, RowCopy, RowKey, RowRead, Table};
 use types::Consistency;
 use wire::{ErrorKind, ErrorReply};
 
 use super::request::{Done, InFlightRequest, Outcome};
 use super::running::cancelled;
 use super::static_row::Returning;
-use super::{Front, errors};
+use super::{Front, errors, legacy};
 use crate::coord::{
     Coordinator, ROWS_AT_ONCE, RangeDeleter, RowError, WriteError, WriteResult, WrittenRow,
 };
@@ -84,7 +84,7 @@ impl Front {
         }
         let is_checked = writes.iter().any(|write| write.is_guarded() || write.is_strict());
         if is_checked && !self.parts.cluster.is_upgraded() {
-            Self::remove_checks(&mut writes);
+            legacy::remove_checks(&mut writes);
         }
         let rows: usize = writes.iter().map(|write| write.changes.len()).sum();
         self.counters.writes.add(rows as u64);
@@ -114,20 +114,6 @@ impl Front {
                 cells.skip_range_checks();
             } else if write.guard != Guard::Off {
                 write.guard = Guard::Rows;
-            }
-        }
-    }
-
-    /// Turns guarded and strict writes into those of 0.1.7, whose nodes cannot execute them.
-    fn remove_checks(writes: &mut [PartitionWrite]) {
-        for row in writes.iter_mut().flat_map(|write| &mut write.changes) {
-            let ReplicaMutation::Versioned { key, write } = &mut row.change else { continue };
-            let was_guarded = std::mem::take(&mut write.guard) != Guard::Off;
-            write.is_strict = false;
-            // In 0.1.7, a statement that only clears static columns replaces what it finds.
-            if let Change::Update(changes) = &write.change {
-                let only_clears = changes.values().all(|change| *change == ColumnChange::Clear);
-                row.reads_first |= was_guarded && key.is_static() && only_clears;
             }
         }
     }
