@@ -100,7 +100,7 @@ impl<'a> RocksSnapshot<'a> {
             (Order::Forward, _) => rows.seek_to_first(),
             (Order::Reverse, None) => rows.seek_to_last(),
             (Order::Reverse, Some(prefix)) => {
-                partition_filter::seek_to_last(&mut rows, range, prefix)
+                partition_filter::seek_to_last(&mut rows, range, prefix);
             }
         }
         let mut count = 0;
