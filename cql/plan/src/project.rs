@@ -415,6 +415,8 @@ impl ResolvedSelector {
     /// Whether the value is a counter. `parts` are the aggregates that it may refer to.
     fn is_counter(&self, table: &Table, parts: &[Item]) -> bool {
         match &self.of {
+            // A hint such as `(blob)n` keeps the source and changes the type.
+            _ if self.kind != CqlType::Bigint => false,
             ValueSource::Regular(id) if table.conflict.has_counters() => {
                 table.columns.iter().any(|column| column.id.0 == *id && column.ty.is_counter())
             }
