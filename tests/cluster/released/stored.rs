@@ -35,6 +35,10 @@ use harness::{Cluster, Consistency, place, wait};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
+/// The start of a query whose aggregates took each sibling, which is now refused.
+const OVER_SIBLINGS: &str =
+    "SELECT count(*), min(temp), max(at), count(status) FROM r.readings_siblings";
+
 #[test]
 fn data_of_the_first_release_opens_whole() -> Result<()> {
     open_data("72afc4c")
@@ -392,6 +396,9 @@ fn check_changes(cluster: &Cluster, archive: &TempDir) -> Result<()> {
 /// Runs a query, and compares its `rows` in their order or looks for the phrase that it `contains`.
 fn check(cluster: &Cluster, is_secured: bool, query: &Value) -> Result<()> {
     let cql = text(query, "cql")?;
+    if let Some(rest) = cql.strip_prefix(OVER_SIBLINGS) {
+        return check_over_siblings(cluster, rest, query);
+    }
     let mut shell = command_on(cluster.addresses()[0], &["shell", "--format", "json", "-e", cql])?;
     if is_secured {
         shell.arg("--secret-file").arg(cluster.secret_file());
@@ -410,5 +417,22 @@ fn check(cluster: &Cluster, is_secured: bool, query: &Value) -> Result<()> {
     } else {
         assert_eq!(outcome.stdout.lines().collect::<Vec<_>>(), lines(query, "rows")?, "{cql}");
     }
+    Ok(())
+}
+
+/// Computes the result of [`OVER_SIBLINGS`] from the versions of the rows.
+fn check_over_siblings(cluster: &Cluster, clause: &str, query: &Value) -> Result<()> {
+    let select = format!("SELECT temp, at, status FROM r.readings_siblings{clause}");
+    let printed = cluster.command(0, &["shell", "--format", "json", "-e", &select])?;
+    let versions: Vec<Value> =
+        printed.lines().map(serde_json::from_str).collect::<Result<_, _>>()?;
+    let column = |name: &'static str| versions.iter().map(move |version| &version[name]);
+    let found = json!({
+        "count": versions.len(),
+        "system.min(temp)": column("temp").filter_map(Value::as_f64).reduce(f64::min),
+        "system.max(at)": column("at").filter_map(Value::as_str).max(),
+        "system.count(status)": column("status").filter(|status| !status.is_null()).count(),
+    });
+    assert_eq!(found, serde_json::from_str::<Value>(&lines(query, "rows")?.concat())?, "{select}");
     Ok(())
 }
