@@ -64,8 +64,8 @@ pub(super) async fn import_all(
     }
     let identity = format!("FROM {} ({}) of {} files", table.shown(), table.id, files.len());
     let first = files.iter().find(|file| !state::is_read_only(file)).unwrap_or(&files[0]);
-    let mut state =
-        CopyState::<Checkpoint>::beside(&with_suffix(first, ".list"), identity).of_data(table, &[]);
+    let state = CopyState::<Checkpoint>::beside(&with_suffix(first, ".list"), identity);
+    let mut state = state.of_data(table, &[]).of_list(&files);
     let mut mark = match state.resume(copy.options.resume)? {
         None => Checkpoint { next_us: wall_us(), ..Checkpoint::default() },
         Some(mut mark)

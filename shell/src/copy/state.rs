@@ -50,6 +50,8 @@ pub(super) struct CopyState<M> {
     /// Everything that must be unchanged for the COPY to resume.
     copy: String,
     data: DataVersions,
+    /// The sum of the modification times of a list's files. A checkpoint may have it as `inputs`.
+    whole_list: Option<i64>,
     /// Whether nothing is saved or removed: another import has the lock, or the directory is
     /// read-only.
     pub(super) is_disabled: bool,
@@ -79,6 +81,7 @@ impl<M: Serialize + DeserializeOwned> CopyState<M> {
             file: StateFile::at(with_suffix(file, SUFFIX)),
             copy,
             data: DataVersions::default(),
+            whole_list: None,
             is_disabled: false,
         }
     }
@@ -87,6 +90,11 @@ impl<M: Serialize + DeserializeOwned> CopyState<M> {
     pub(super) fn of_data(self, table: &Table, inputs: &[PathBuf]) -> Self {
         let inputs = modified(inputs);
         Self { data: DataVersions { truncations: table.truncations, inputs }, ..self }
+    }
+
+    /// Also accepts a checkpoint that is tied to all these files, if none of them was modified.
+    pub(super) fn of_list(self, files: &[PathBuf]) -> Self {
+        Self { whole_list: Some(modified(files)), ..self }
     }
 
     /// Loads the checkpoint, if there is one.
@@ -103,7 +111,9 @@ impl<M: Serialize + DeserializeOwned> CopyState<M> {
             let why = "the table was truncated since. Use RESUME = false to start over";
             return Err(self.other(why.to_owned()));
         }
-        self.check_unmodified(then.inputs, self.data.inputs)?;
+        if self.whole_list != Some(then.inputs) {
+            self.check_unmodified(then.inputs, self.data.inputs)?;
+        }
         Ok(Some(state.mark))
     }
 

@@ -1,6 +1,7 @@
 //! A COPY that is killed or loses a node has the same result as an undisturbed one.
 
 use std::fs;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::process::{Child, Command};
 use std::time::Duration;
@@ -84,6 +85,17 @@ fn a_list_of_files_that_the_last_release_began_is_resumed() -> Result<()> {
     for field in ["modified", "was_empty"] {
         mark.remove(field).context(field)?;
     }
+    // That release ties the checkpoint to the modification times of all files.
+    let mut inputs = 0_i64;
+    for name in ["a.csv", "b.csv"] {
+        let file = place.path(name).metadata()?;
+        inputs += file.mtime() * 1_000_000_000 + file.mtime_nsec();
+    }
+    state["data"]["inputs"] = (inputs - 1).into();
+    place.write("a.csv.list.copystate", &state.to_string())?;
+    let said = place.fail(copy)?;
+    ensure!(said.contains("the input was modified since"), "{said}");
+    state["data"]["inputs"] = inputs.into();
     place.write("a.csv.list.copystate", &state.to_string())?;
     let said = place.fail(copy)?;
     ensure!(said.contains("continuing after a.csv"), "{said}");
