@@ -65,7 +65,7 @@ enum Out {
         output: OutputFile,
         path: PathBuf,
         /// `None` if the output is not a regular file, such as a pipe, which cannot be resumed.
-        state: Option<CopyState<Checkpoint>>,
+        state: Option<Box<CopyState<Checkpoint>>>,
     },
     /// The export has finished.
     Closed,
@@ -127,8 +127,8 @@ impl Dump {
                 return Err(of_target.too_old());
             }
             let output = OutputFile::create(&path).map_err(&of_file)?;
-            let state = output.is_partial().then_some(state);
-            state.as_ref().map_or(Ok(()), CopyState::remove)?;
+            let state = output.is_partial().then(|| Box::new(state));
+            state.as_deref().map_or(Ok(()), CopyState::remove)?;
             return Ok((Out::File { output, path, state }, begin));
         };
         let mut output = OutputFile::reopen(&path).map_err(|error| match error.kind() {
@@ -142,7 +142,7 @@ impl Dump {
         file.set_len(mark.bytes).map_err(&of_file)?;
         file.seek(SeekFrom::End(0)).map_err(&of_file)?;
         note(&format!("continuing after row {}", mark.rows));
-        Ok((Out::File { output, path, state: Some(state) }, mark))
+        Ok((Out::File { output, path, state: Some(Box::new(state)) }, mark))
     }
 
     /// Returns the token up to which all rows are written.
@@ -231,7 +231,7 @@ impl Dump {
         let out = std::mem::replace(&mut self.out, Out::Closed);
         if let Out::File { output, path, state } = out {
             // The checkpoint must not outlive the partial file.
-            state.as_ref().map_or(Ok(()), CopyState::remove)?;
+            state.as_deref().map_or(Ok(()), CopyState::remove)?;
             output.finish().map_err(of_file(&path))?;
             // The checkpoint of an interrupted import is about the previous content.
             if state.is_some() {
