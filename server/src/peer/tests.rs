@@ -206,7 +206,7 @@ async fn greeted(far: &TcpListener) -> tokio::net::TcpStream {
     assert!(stream.read(&mut sink).await.unwrap() > 0);
     let mut out = bytes::BytesMut::new();
     let hello = local("c", 2, None).hello(Class::Rows);
-    codec::write(&Head::Hello(hello), &Body::from_iter([Bytes::from_static(&[6])]), &mut out);
+    codec::write(&Head::Hello(hello), &Body::from_iter([Bytes::from_static(&[8])]), &mut out);
     stream.write_all(&out).await.unwrap();
     assert!(stream.read(&mut sink).await.unwrap() > 0);
     stream
@@ -242,7 +242,7 @@ async fn an_in_flight_request_finishes_after_its_connection_breaks() {
     let mut stream = tokio::net::TcpStream::connect(address).await.unwrap();
     let mut out = bytes::BytesMut::new();
     let hello = local("c", 1, None).hello(Class::Rows);
-    codec::write(&Head::Hello(hello), &Body::from_iter([Bytes::from_static(&[6])]), &mut out);
+    codec::write(&Head::Hello(hello), &Body::from_iter([Bytes::from_static(&[8])]), &mut out);
     let request = PeerRequest::Write { level: types::Consistency::One, as_stand_in: false };
     let head = Head::Request { id: 1, epoch: 0, wait_ms: 1_000, request };
     codec::write(&head, &Body::new(), &mut out);
@@ -456,7 +456,7 @@ async fn a_forwarded_write_loses_the_time_that_it_has_waited_in_the_socket() {
     let mut stream = tokio::net::TcpStream::connect(address).await.unwrap();
     let mut out = bytes::BytesMut::new();
     let hello = local("c", 1, None).hello(Class::LargeRows);
-    codec::write(&Head::Hello(hello), &Body::from_iter([Bytes::from_static(&[6])]), &mut out);
+    codec::write(&Head::Hello(hello), &Body::from_iter([Bytes::from_static(&[8])]), &mut out);
     let write = PeerRequest::Write { level: types::Consistency::One, as_stand_in: false };
     for (id, request) in (1..).zip([READ; 32].into_iter().chain([write])) {
         let head = Head::Request { id, epoch: 0, wait_ms: 100, request };
