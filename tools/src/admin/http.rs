@@ -22,6 +22,10 @@ const INTERNODE_PORT: u16 = 7000;
 const LIMIT: Duration = Duration::from_secs(30);
 /// The delay between retries.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
+/// A longer body may still be on its way when the node refuses the request.
+const SHORT_BODY_BYTES_MAX: usize = 16 << 10;
+/// The timeout of the request that asks why a long body was not taken.
+const REFUSAL_LIMIT: Duration = Duration::from_secs(5);
 
 /// Why an admin request failed.
 #[derive(Debug, thiserror::Error)]
@@ -209,14 +213,33 @@ impl Connection {
 
     fn send(&self, path: &str, build: impl Fn(&Client, String) -> RequestBuilder) -> Sent {
         let scheme = if self.access.tls().is_some() { "https" } else { "http" };
-        let mut request = build(&self.client, format!("{scheme}://{}{path}", self.node));
+        let url = format!("{scheme}://{}{path}", self.node);
+        let request = || self.authorized(build(&self.client, url.clone()));
+        let sent = http::send(request());
+        if !matches!(sent, Err(HttpError::Other(_))) || !has_long_body(request()) {
+            return sent;
+        }
+        // A node refuses a caller without reading the body, and the broken connection can hide
+        // its response. The same request without a body gets the same refusal.
+        let probed = http::send(request().body("").timeout(REFUSAL_LIMIT));
+        let is_refusal = match &probed {
+            Ok(response) => matches!(
+                response.status,
+                StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN | StatusCode::TOO_MANY_REQUESTS
+            ),
+            Err(error) => !matches!(error, HttpError::Other(_)),
+        };
+        if is_refusal { probed } else { sent }
+    }
+
+    fn authorized(&self, mut request: RequestBuilder) -> RequestBuilder {
         // Each request asks anew, because the admin token changes when the secret is rotated.
         if let Some(value) = self.access.authorization() {
             let mut value = HeaderValue::try_from(value).expect("base64 and hexadecimal are valid");
             value.set_sensitive(true);
             request = request.header(AUTHORIZATION, value);
         }
-        http::send(request)
+        request
     }
 
     fn read_body(&self, sent: Sent) -> Result<Vec<u8>, AdminError> {
@@ -256,6 +279,12 @@ impl Connection {
             if is_default { ". If the node listens on another address, use --host" } else { "" };
         AdminError::Unreachable { node, why: format!("{error}{hint}") }
     }
+}
+
+fn has_long_body(request: RequestBuilder) -> bool {
+    let Ok(request) = request.build() else { return false };
+    let body = request.body().and_then(reqwest::Body::as_bytes);
+    body.is_some_and(|bytes| bytes.len() > SHORT_BODY_BYTES_MAX)
 }
 
 /// Repeats an idempotent request while the node is unreachable or busy, for at most `patience`.
@@ -300,9 +329,15 @@ mod tests {
 
     /// Starts a mock node that sends `answer` to one GET request.
     fn node(answer: &'static str) -> AdminArgs {
+        node_after_closing(0, answer)
+    }
+
+    /// Like [`node`], but it first closes some connections without a response.
+    fn node_after_closing(connections: usize, answer: &'static str) -> AdminArgs {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let host = listener.local_addr().unwrap().to_string().parse().unwrap();
         let serve = move || {
+            listener.incoming().take(connections).for_each(drop);
             let (mut stream, _) = listener.accept().unwrap();
             let mut lines = BufReader::new(&stream).lines().map(Result::unwrap);
             lines.find(String::is_empty).expect("the head of a request ends with an empty line");
@@ -333,6 +368,20 @@ mod tests {
         let error = Answer::get(&args, "/").err().unwrap();
         assert!(error.to_string().ends_with(": 409 Conflict: no seed"), "{error}");
         assert_eq!(error.exit(), Exit::Failed);
+    }
+
+    #[test]
+    fn a_refusal_is_reported_although_it_has_cut_off_a_long_body() {
+        let post = |answer, bytes| {
+            let args = node_after_closing(1, answer);
+            Answer::post_bytes(&args, "/", &[], &[], &vec![0; bytes]).err().unwrap()
+        };
+        let forbidden = "HTTP/1.1 403 Forbidden\r\ncontent-length: 2\r\n\r\nno";
+        let error = post(forbidden, 1 << 20);
+        assert!(error.to_string().ends_with(": 403 Forbidden: no"), "{error}");
+        // The success of a request without the body means nothing, and a command is not repeated.
+        assert_eq!(post(OK, 1 << 20).exit(), Exit::Unreachable);
+        assert_eq!(post(forbidden, 1).exit(), Exit::Unreachable);
     }
 
     #[test]

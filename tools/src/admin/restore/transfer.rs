@@ -117,8 +117,7 @@ impl RestoreArgs {
             &self.admin,
             "/api/restore/tables",
             &query,
-            // A node that demands a login says so before a large body is sent.
-            &[RENUMBERS, ("expect", "100-continue")],
+            &[RENUMBERS],
             &backup.metadata(),
         )?;
         Ok(answer.read_as()?.0)
