@@ -1,7 +1,9 @@
 //! Restores into tables and clusters that differ from those of the backup.
 
-use anyhow::{Result, ensure};
-use harness::{Cluster, Node, place};
+use std::fs;
+
+use anyhow::{Context as _, Result, ensure};
+use harness::{Cluster, Node, admin, place};
 
 use super::{done, refusal, run};
 
@@ -90,6 +92,7 @@ fn a_backup_is_restored_after_any_alter_and_into_other_data_centers() -> Result<
     ensure!(refused.contains("it has no column age of type int"), "{refused}");
 
     for_each_table(node, &["DROP TABLE app.$name", RECREATED])?;
+    a_sender_that_cannot_renumber_is_refused(node, &folder)?;
     for _ in 0..2 {
         done(node, &["restore", &folder])?;
         assert_eq!(for_each_table(node, &select)?, before);
@@ -97,4 +100,14 @@ fn a_backup_is_restored_after_any_alter_and_into_other_data_centers() -> Result<
     let extra = for_each_table(node, &["SELECT extra FROM app.$name"])?;
     assert_eq!(extra, ["null"; 5], "the dropped column or its row appears");
     target.finish()
+}
+
+/// Asks for the target tables without the header with which a command promises to renumber columns.
+fn a_sender_that_cannot_renumber_is_refused(node: &Node, backup: &str) -> Result<()> {
+    let mut files = fs::read_dir(backup)?.flatten().map(|part| part.path().join("metadata"));
+    let metadata = files.find_map(|file| fs::read(file).ok()).context("no part")?;
+    let path = "restore/tables?taken_us=0&keyspace=app";
+    let refused = admin::post(node.address(), path, &metadata).err().context("it was accepted")?;
+    ensure!(refused.to_string().contains("409: a table has other column ids"), "{refused}");
+    Ok(())
 }
