@@ -15,7 +15,6 @@
 mod alone;
 pub mod clock_probes;
 pub mod gossip;
-mod legacy;
 pub mod liveness;
 mod lost_metadata;
 pub mod notary;
@@ -174,7 +173,7 @@ impl Membership {
         let mut was_ready = false;
         let mut has_joined = false;
         let mut is_weighed = false;
-        let mut has_share = false;
+        let mut asked_at = None;
         if self.cluster.snapshot().is_some_and(|it| it.member(self.cluster.me()).is_some()) {
             // Damage may have cost the record, and newer metadata may no longer list this node.
             self.note_joined().await;
@@ -197,6 +196,8 @@ impl Membership {
             if phase == Phase::Member {
                 // Record this before listening: a node removed meanwhile must not rejoin.
                 has_joined = has_joined || self.note_joined().await;
+                // This too, because a cluster with too few owners listens until it has more.
+                self.ask_for_share(&mut asked_at).await;
             }
             let now = self.clock.now();
             let lacking = self.lacking_members();
@@ -217,7 +218,6 @@ impl Membership {
                 let starting_for = (!was_ready).then_some(membership);
                 needs_name =
                     Box::pin(self.follow_replacement(&mut predecessor, starting_for)).await;
-                has_share = has_share || self.ask_for_share().await;
                 is_weighed = is_weighed || self.ask_for_weight().await;
                 if now >= may_upgrade_at {
                     Box::pin(self.finish_upgrade(!was_ready)).await;
@@ -608,6 +608,28 @@ impl Membership {
              keep this directory: it may hold the only copy of writes at ONE"
                 .to_owned()
         })
+    }
+
+    /// Requests a share of the ring if this member should have one but does not. That can happen at
+    /// any time: a standby gets none from the removal of a predecessor in another data center.
+    async fn ask_for_share(&self, asked_at: &mut Option<Instant>) {
+        let me = self.cluster.me();
+        let now = self.clock.now();
+        let Some(snapshot) = self.cluster.snapshot() else { return };
+        let value = &snapshot.value;
+        let Some(member) = value.member(me) else { return };
+        if !value.lacks_share(me) {
+            return;
+        }
+        if asked_at.is_none_or(|at| now.saturating_duration_since(at) >= LOOK_PAUSE) {
+            *asked_at = Some(now);
+            let change = MetadataChange::Join(member.clone());
+            let proposal =
+                self.proposals.propose_replacing(member.clone(), change, now + PROPOSE_WAIT);
+            if let Err(error) = proposal.await {
+                tracing::info!(%error, "this node owns no partitions yet");
+            }
+        }
     }
 
     /// Proposes this node's weight if the metadata has a different one. Returns `false` if the

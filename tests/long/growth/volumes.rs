@@ -313,3 +313,27 @@ fn without_recorded_names_replace_waits_and_join_warns() -> Result<()> {
     wait_replaced(&mut cluster, 2)?;
     finish(cluster)
 }
+
+#[test]
+fn a_standby_in_another_data_center_gets_a_share_when_its_predecessor_is_removed() -> Result<()> {
+    let mut cluster = Cluster::builder("volume-elsewhere")
+        .nodes(3)
+        .seeds(1)
+        .set("node.on_empty_disk=wait")
+        .set_on(0, "node.datacenter=east")
+        .set_on(1, "node.datacenter=west")
+        .set_on(2, "node.datacenter=west")
+        .set_on(2, "node.name=db-2")
+        .listed(&["writes at ONE", "new store id", UNRECORDED])
+        .start()?;
+    cluster.define(&["CREATE KEYSPACE app WITH replication = \
+                      {'class': 'NetworkTopologyStrategy', 'east': 1}"])?;
+    cluster.node(2).wait_logged("name in the metadata")?;
+    lose_volume(&mut cluster, 2)?;
+    cluster.node(2).set("node.datacenter=east");
+    cluster.node(2).start()?;
+    follow_removal(&cluster, cluster.addresses()[2])?;
+    // The removal changes only the ring of the other data center.
+    cluster.wait_settled(3)?;
+    cluster.finish()
+}
