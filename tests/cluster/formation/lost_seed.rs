@@ -118,7 +118,8 @@ fn a_cluster_of_one_whose_store_is_damaged_serves_again_by_itself() -> Result<()
 }
 
 /// What a node logs after [`damage_all_files`].
-const SALVAGE: &[&str] = &["damaged", "salvag", "cannot be", "not a member", "no other replica"];
+const SALVAGE: &[&str] =
+    &["damaged", "salvag", "cannot be", "rocksdb", "not a member", "no other replica"];
 
 /// A part of the status of a seed that waits for the metadata of its peers.
 const WAITING: &str = "has lost the cluster metadata";
