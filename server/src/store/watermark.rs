@@ -260,7 +260,7 @@ mod tests {
     #[test]
     fn watermark_format_is_stable() {
         let old = [0x53, 0x57, 0x4d, 0x31, 0, 0, 0, 0, 0, 0, 1, 2, 0xc4, 0xae, 0x8e, 0xd8];
-        assert_eq!(decode(&old), Some((0x102, ManifestMark::default())));
+        assert_eq!(decode_any(&old), Some((0x102, ManifestMark::default())));
         let manifest = ManifestMark { number: 0x304, len: 0x506, checksum: 0x708 };
         let note = encode(0x102, manifest);
         let numbers = b"\0\0\0\0\0\0\x01\x02\0\0\0\0\0\0\x03\x04\0\0\0\0\0\0\x05\x06\0\0\x07\x08";
