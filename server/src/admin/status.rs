@@ -282,7 +282,8 @@ impl AdminState {
     }
 }
 
-/// An unfinished upgrade is no problem, because scripts may wait for none before the next node.
+/// An unfinished upgrade is not listed among the problems, because a script may wait until there
+/// are none before it upgrades the next node.
 fn advice(snapshot: &Snapshot) -> Vec<String> {
     let mut advice = plan::replication_advice(&snapshot.value);
     if !snapshot.value.is_upgraded {
