@@ -30,7 +30,8 @@ fn fill(node: &Node) -> Result<()> {
 
 #[test]
 fn large_partitions_are_dropped_at_once_and_fetched_again() -> Result<()> {
-    let builder = Cluster::builder("dropping").set("cluster.partitions=8");
+    // A session from before the move could fetch dropped rows, which would then count twice.
+    let builder = Cluster::builder("dropping").without_anti_entropy().set("cluster.partitions=8");
     let mut cluster = builder.set("moves.settle=200ms").start()?;
     cluster.define(DEFINITIONS)?;
     fill(&cluster.nodes()[0])?;
