@@ -26,6 +26,7 @@ use std::io::{self, IsTerminal as _};
 use std::path::{Path, PathBuf};
 
 use backup_store::RepositoryError;
+use chrono::DateTime;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use shell::Exit;
 use shell::common::file_name::with_suffix;
@@ -50,11 +51,25 @@ pub struct RestoreArgs {
     /// A backup directory that contains the parts of all nodes, or the directory of each part. A
     /// file is read as a tar archive, and `-` reads one from standard input. With --from, the name
     /// of a backup; the default is the newest. A URL means the same as --from URL.
-    #[arg(value_name = "BACKUP", required_unless_present = "from")]
+    #[arg(value_name = "BACKUP", required_unless_present_any = ["from", "dropped"])]
     sources: Vec<PathBuf>,
     /// Read the backup from the object store at this URL, as `starling backup --to` wrote it.
     #[arg(long, value_name = "URL")]
     from: Option<String>,
+    /// Undo a TRUNCATE or DROP without a backup, from the rows that the nodes still keep. If
+    /// several statements match, they are listed with their numbers, and N chooses one.
+    #[arg(long, value_name = "N", require_equals = true)]
+    #[arg(conflicts_with_all = ["sources", "from", "key_file", "until", "changes", "roles"])]
+    #[allow(clippy::option_option, reason = "clap's type for an option with an optional value")]
+    dropped: Option<Option<u64>>,
+    /// Restore tables with `cdc = true` as they were at TIME, such as 2027-01-05T14:04:00Z. This
+    /// needs --into, and a backup on each side of TIME: --from finds both, or use --changes.
+    #[arg(long, value_name = "TIME", value_parser = time_us, requires = "into")]
+    until: Option<i64>,
+    /// With --until, read the change logs from this backup, which was taken after TIME. Repeat the
+    /// option if it consists of several archives or directories.
+    #[arg(long, value_name = "FILE", requires = "until", conflicts_with = "from")]
+    changes: Vec<PathBuf>,
     #[command(flatten)]
     key: KeyArgs,
     /// Keep temporary files in DIR. Archives need as much space as they have, and --from needs that
@@ -63,11 +78,15 @@ pub struct RestoreArgs {
     work_dir: PathBuf,
     #[command(flatten)]
     selection: SelectionArgs,
+    /// Also restore into tables that have other rows, such as those written after a TRUNCATE. Where
+    /// both have the same key, the values conflict, and one can hide the other.
+    #[arg(long)]
+    merge: bool,
     /// Also restore the roles that the cluster lacks, with their passwords, grants and identities.
     #[arg(long)]
     roles: bool,
-    /// Continue even if the parts of some nodes are missing or damaged. Writes that only those
-    /// nodes had will not be restored.
+    /// Continue even if the parts, change logs or dropped rows of some nodes are missing or
+    /// damaged. Writes that only those nodes had will not be restored.
     #[arg(long)]
     accept_missing: bool,
     /// Only verify the backup and list its contents.
@@ -137,6 +156,13 @@ pub fn restore(args: &RestoreArgs, open: OpenBackup) -> Exit {
             }
         }
     }
+}
+
+/// Parses a time with its time zone into microseconds since the Unix epoch.
+fn time_us(text: &str) -> Result<i64, &'static str> {
+    let time = DateTime::parse_from_rfc3339(text);
+    let time = time.map_err(|_| "expected a time with its zone, such as 2027-01-05T14:04:00Z")?;
+    Ok(time.timestamp_micros())
 }
 
 fn is_url(source: &Path) -> bool {
