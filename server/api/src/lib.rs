@@ -4,6 +4,7 @@
 //! release, so responses tolerate unknown fields, and a new field needs `#[serde(default)]`.
 
 mod backup;
+mod dropped;
 mod hints;
 mod members;
 mod repair;
@@ -16,6 +17,10 @@ mod view;
 pub use backup::{
     BackupFailure, BackupRequest, Copied, Export, ExportedPart, FilesRequest, FoundPart,
     FoundParts, NodeName, StoredPart, TakenBackup,
+};
+pub use dropped::{
+    DeleteDroppedRequest, DeletedDropped, DroppedMetadataRequest, DroppedPage, DroppedRowsRequest,
+    DroppedStatement, DroppedStatements, DroppedTable,
 };
 pub use hints::{ClusterHints, HintTarget, Hints, HintsResponse};
 pub use members::{
