@@ -47,6 +47,7 @@ mod catalog;
 mod error;
 mod exports;
 mod files;
+mod grants;
 mod last_backup;
 mod logged_rows;
 mod manifest;

@@ -39,6 +39,10 @@ impl StoredRows for Backup {
         self.0.name()
     }
 
+    fn origin(&self) -> String {
+        self.0.origin()
+    }
+
     fn taken_us(&self) -> i64 {
         self.0.taken_us()
     }

@@ -28,7 +28,9 @@ pub use members::{
     names_member,
 };
 pub use repair::{PeerRound, RepairStatus, Round, RoundRequest, RoundStarted};
-pub use restore::{MAY_REAPPEAR, RestoreOutcome, RestoreTarget, RestoreTargets, RolesReport};
+pub use restore::{
+    MAY_REAPPEAR, RestoreOutcome, RestoreTarget, RestoreTargets, ReturnedGrant, RolesReport,
+};
 pub use secure::{MemberSecurity, SecurityOverview};
 pub use sessions::{Cancelled, EndedSessions};
 pub use status::{MemberStatus, Ring, RingPartition, Status};

@@ -8,8 +8,9 @@ use serde::{Deserialize, Serialize};
 /// for one table.
 pub const MAY_REAPPEAR: &str = "rows deleted from the table since then may reappear";
 
-/// The response of `/api/restore/tables`.
-#[derive(Debug, Serialize, Deserialize)]
+/// The response of `/api/restore/tables`. That of `/api/restore/tables/check` has only the tables
+/// that exist.
+#[derive(Debug, Default, Serialize, Deserialize)]
 pub struct RestoreTargets {
     /// The id of the target cluster.
     pub cluster_id: Option<String>,
@@ -20,6 +21,11 @@ pub struct RestoreTargets {
     pub warnings: Vec<String>,
     /// The ids of the target tables that may already have rows or tombstones.
     pub occupied: Vec<u32>,
+    /// How many grants `/api/restore/roles/grant` would return.
+    #[serde(default)]
+    pub grants_due: usize,
+    /// How many roles of the backup the cluster lacks. A node that returns no grants omits it.
+    pub roles_missing: Option<usize>,
 }
 
 /// A table in the backup, and the target table for its rows.
@@ -60,6 +66,13 @@ pub struct RestoreOutcome {
     pub rows: u64,
     /// The message, if it has failed.
     pub error: Option<String>,
+}
+
+/// The response of `/api/restore/roles/grant`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReturnedGrant {
+    /// The `GRANT` that the node has executed, or `None` if no more is due.
+    pub statement: Option<String>,
 }
 
 /// The result of restoring roles.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use api::{RestoreOutcome, RestoreTarget, RestoreTargets};
 use async_trait::async_trait;
 use axum::body::Bytes;
-use axum::extract::{Query, State};
+use axum::extract::{FromRequest, Query, Request, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
@@ -19,7 +19,7 @@ use super::status::AdminState;
 use super::views::Views;
 use crate::backup::{RestoreError, RestorePlan, Selection};
 use crate::cluster::EventKind;
-use crate::reports::{MissingReason, Report, Reporter};
+use crate::reports::{MissingMember, MissingReason, Report, Reporter};
 use crate::store::engine::Family;
 
 /// The header with which a sender declares that it can renumber columns.
@@ -53,11 +53,38 @@ impl Reporter<OccupiedTables> for Views {
     }
 }
 
+/// A request body with the cluster metadata of a backup.
+pub(super) struct StoredMetadata(pub(super) ClusterMetadata);
+
+impl FromRequest<AdminState> for StoredMetadata {
+    type Rejection = Response;
+
+    async fn from_request(request: Request, state: &AdminState) -> Result<Self, Response> {
+        let body = Bytes::from_request(request, state).await;
+        let stored = ClusterMetadata::decode(&body.map_err(IntoResponse::into_response)?);
+        let invalid = |error| (StatusCode::BAD_REQUEST, format!("{error}\n")).into_response();
+        stored.map(Self).map_err(invalid)
+    }
+}
+
 pub(super) fn routes() -> Router<AdminState> {
     Router::new()
+        .route("/api/restore/tables/check", post(check))
         .route("/api/restore/tables", post(begin))
         .route("/api/restore/rows", post(merge))
         .route("/api/restore/ended", post(end))
+}
+
+/// Reports which targets have data, and changes nothing. The request body is the backup's metadata.
+async fn check(
+    State(state): State<AdminState>,
+    Query(selection): Query<Selection>,
+    StoredMetadata(stored): StoredMetadata,
+) -> Response {
+    match state.restore.existing_targets(&stored, &selection) {
+        Ok(tables) => Json(with_occupied(&state, tables, u32::MAX).await).into_response(),
+        Err(error) => refused(&error),
+    }
 }
 
 /// The query of `/api/restore/tables`, which selects the tables to restore. The request body is the
@@ -77,12 +104,8 @@ async fn begin(
     State(state): State<AdminState>,
     Query(wanted): Query<Tables>,
     headers: HeaderMap,
-    metadata: Bytes,
+    StoredMetadata(stored): StoredMetadata,
 ) -> Response {
-    let stored = match ClusterMetadata::decode(&metadata) {
-        Ok(stored) => stored,
-        Err(error) => return (StatusCode::BAD_REQUEST, format!("{error}\n")).into_response(),
-    };
     let Tables { keyspace, table, into, .. } = wanted;
     let selection = Selection { keyspace, table, into };
     let first_new = state.cluster.snapshot().map_or(0, |it| it.value.schema.next_table);
@@ -96,28 +119,44 @@ async fn begin(
                            `starling restore`\n";
             (StatusCode::CONFLICT, refusal).into_response()
         }
-        Ok(RestorePlan { tables, warnings }) => {
-            let cluster_id = state.status().cluster_id;
+        Ok(RestorePlan { tables, warnings, grants_due, roles_missing }) => {
             let names =
                 tables.iter().map(|it| format!("{}.{} into {}", it.keyspace, it.name, it.into));
             let effect = format!("ready to restore {}", names.collect::<Vec<_>>().join(", "));
             note_event(&state, &RestoreTarget::subject(&tables), "restore started".to_owned());
-            let existing = tables.iter().filter(|it| it.table < first_new);
-            let existing = existing.map(|it| (it.table, it.epoch)).collect();
-            let occupied = occupied(&state, existing).await;
-            let plan = RestoreTargets { cluster_id, tables, warnings, occupied };
+            let mut plan = with_occupied(&state, tables, first_new).await;
+            plan.warnings.extend(warnings);
+            (plan.grants_due, plan.roles_missing) = (grants_due, Some(roles_missing));
             (Extension(Effect(effect)), Json(plan)).into_response()
         }
         Err(error) => refused(&error),
     }
 }
 
-/// Returns the ids of the tables that have data. All may have some if a live node does not report.
-async fn occupied(state: &AdminState, tables: Vec<(u32, u32)>) -> Vec<u32> {
-    let gathered = state.reports.gather::<OccupiedTables>(&tables).await;
-    let is_unknown = gathered.missing.iter().any(|it| it.reason != MissingReason::Down);
+/// Finds the tables that have data, among those with an id below `first_new`. All may have some if
+/// a live node does not report.
+async fn with_occupied(
+    state: &AdminState,
+    tables: Vec<RestoreTarget>,
+    first_new: u32,
+) -> RestoreTargets {
+    let existing = tables.iter().filter(|to| to.table < first_new);
+    let existing: Vec<_> = existing.map(|to| (to.table, to.epoch)).collect();
+    let gathered = state.reports.gather::<OccupiedTables>(&existing).await;
+    let silent = gathered.missing.iter().find(|member| member.reason != MissingReason::Down);
+    let silent = silent.filter(|_| !existing.is_empty());
+    let warning = |member: &MissingMember| {
+        format!("{member} has not reported, so all existing tables count as having rows")
+    };
     let is_reported = |id: &u32| gathered.reports.iter().any(|(_, report)| report.0.contains(id));
-    tables.into_iter().map(|(id, _)| id).filter(|id| is_unknown || is_reported(id)).collect()
+    let ids = existing.iter().map(|(id, _)| *id);
+    RestoreTargets {
+        cluster_id: state.status().cluster_id,
+        tables,
+        warnings: silent.into_iter().map(warning).collect(),
+        occupied: ids.filter(|id| silent.is_some() || is_reported(id)).collect(),
+        ..RestoreTargets::default()
+    }
 }
 
 async fn end(State(state): State<AdminState>, Json(outcome): Json<RestoreOutcome>) {

@@ -1,16 +1,14 @@
-//! The endpoints of `starling restore --roles`.
+//! The endpoints that restore roles and grants. They are closed to anonymous callers.
 
-use axum::body::Bytes;
+use api::ReturnedGrant;
 use axum::extract::{DefaultBodyLimit, Query, State};
-use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
 use axum::{Extension, Json, Router};
-use schema::ClusterMetadata;
 
 use super::audited::Effect;
 use super::backup::BODY_BYTES_MAX;
-use super::restore::refused;
+use super::restore::{StoredMetadata, refused};
 use super::status::AdminState;
 use crate::backup::Selection;
 
@@ -18,6 +16,7 @@ pub(super) fn routes() -> Router<AdminState> {
     Router::new()
         .route("/api/restore/roles/check", post(check))
         .route("/api/restore/roles", post(restore))
+        .route("/api/restore/roles/grant", post(grant))
         .layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
 }
 
@@ -30,16 +29,28 @@ async fn check(State(state): State<AdminState>) -> Response {
 async fn restore(
     State(state): State<AdminState>,
     Query(selection): Query<Selection>,
-    metadata: Bytes,
+    StoredMetadata(stored): StoredMetadata,
 ) -> Response {
-    let stored = match ClusterMetadata::decode(&metadata) {
-        Ok(stored) => stored,
-        Err(error) => return (StatusCode::BAD_REQUEST, format!("{error}\n")).into_response(),
-    };
     match state.restore.roles(&stored, &selection).await {
         Ok(report) => {
             let effect = Effect(format!("created the roles [{}]", report.roles.join(", ")));
             (Extension(effect), Json(report)).into_response()
+        }
+        Err(error) => refused(&error),
+    }
+}
+
+/// Returns one grant, so that no request outlasts its timeout. The request body is the backup's
+/// metadata.
+async fn grant(
+    State(state): State<AdminState>,
+    Query(selection): Query<Selection>,
+    StoredMetadata(stored): StoredMetadata,
+) -> Response {
+    match state.restore.return_grant(&stored, &selection).await {
+        Ok(statement) => {
+            let effect = Effect(statement.as_deref().unwrap_or("no grant is due").to_owned());
+            (Extension(effect), Json(ReturnedGrant { statement })).into_response()
         }
         Err(error) => refused(&error),
     }

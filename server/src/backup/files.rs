@@ -211,6 +211,11 @@ impl Backups {
         if !nodes.is_empty() && !this_node && !accept_missing {
             return Err(BackupError::MissingParts { nodes });
         }
+        if !nodes.is_empty() && !this_node {
+            let nodes = nodes.join(", ");
+            warnings
+                .push(format!("the backup lacks {nodes}, with the writes that no other node has"));
+        }
         let (cluster, cluster_id) = (snapshot.value.name.clone(), snapshot.value.cluster_id);
         Ok(Export { export: Uuid::from_u128(export), parts, warnings, cluster, cluster_id })
     }

@@ -230,6 +230,12 @@ impl BackupParts {
         self.opened.iter().map(|part| part.manifest.taken_us).min().unwrap_or(0)
     }
 
+    /// Identifies the backup, also if some of its parts are left out.
+    pub fn origin(&self) -> String {
+        let runs = self.opened.iter().map(|part| part.manifest.backup.to_string());
+        Vec::from_iter(runs.collect::<BTreeSet<_>>()).join(" ")
+    }
+
     /// A hash that identifies this set of parts.
     pub fn name(&self) -> String {
         let part = |part: &Part| format!("{}/{}", part.manifest.backup, part.manifest.node.host);

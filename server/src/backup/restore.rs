@@ -20,13 +20,14 @@ use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use repair::cells::{Kind, kind_of};
 use repair::is_sound;
 use ring::{Strategy, Token};
-use schema::access::AccessError;
+use schema::access::{ADMIN, AccessError};
 use schema::{
     ClusterMetadata, Column, Conflict, MetadataChange, RowKey, SchemaMismatch, Snapshot, Table,
     TableEpoch, TableId,
 };
 use tokio::sync::Mutex;
 
+use super::grants::LostGrants;
 use super::replication::adapt;
 use super::selection::{KEYSPACE_BYTES_MAX, SchemaChanges, Selection, TABLE_BYTES_MAX};
 use crate::clock::Clock;
@@ -77,6 +78,10 @@ pub struct RestorePlan {
     pub tables: Vec<RestoreTarget>,
     /// How the restored keyspaces and tables differ from those in the backup.
     pub warnings: Vec<String>,
+    /// How many grants [`Restore::return_grant`] would return.
+    pub grants_due: usize,
+    /// How many roles of the backup, other than `admin`, the cluster lacks.
+    pub roles_missing: usize,
 }
 
 /// Why a restore failed.
@@ -138,6 +143,24 @@ impl Restore {
         Self { parts, merging: Mutex::default() }
     }
 
+    /// Returns the target tables of a restore that exist already. Changes nothing.
+    ///
+    /// # Errors
+    /// [`RestoreError`] if the selection is invalid, or if a table is incompatible.
+    pub fn existing_targets(
+        &self,
+        stored: &ClusterMetadata,
+        selection: &Selection,
+    ) -> Result<Vec<RestoreTarget>, RestoreError> {
+        let wanted = selection.tables(stored, self.parts.is_reserved)?;
+        let now = self.snapshot()?;
+        let existing = wanted.iter().filter_map(|(table, into)| {
+            let there = now.table(&into.keyspace, &into.name)?;
+            Some(target(&now, stored, table, there))
+        });
+        existing.collect()
+    }
+
     /// Ensures that the target tables of a restore exist. `stored` is the cluster metadata in the
     /// backup.
     ///
@@ -155,8 +178,8 @@ impl Restore {
             let warning = lost_columns(table, there).filter(|_| target.columns.is_none());
             Ok::<_, RestoreError>(Some((target, warning)))
         };
+        self.existing_targets(stored, selection)?;
         let now = self.snapshot()?;
-        wanted.iter().try_for_each(|tables| target_in(&now, tables).map(drop))?;
         let me = self.parts.cluster.me();
         let replication = |strategy: &Strategy| adapt(strategy, &now.value, me);
         let SchemaChanges { changes, mut warnings } =
@@ -171,7 +194,12 @@ impl Restore {
         let lost: Vec<_> = lost.into_iter().flatten().collect();
         log(&lost);
         warnings.extend(lost);
-        Ok(RestorePlan { tables, warnings })
+        let grants = LostGrants::find(stored, selection, &now.value);
+        warnings.extend(grants.warning());
+        let is_missing =
+            |name: &&String| *name != ADMIN && !now.value.access.roles.contains_key(*name);
+        let roles_missing = stored.access.roles.keys().filter(is_missing).count();
+        Ok(RestorePlan { tables, warnings, grants_due: grants.due_count(), roles_missing })
     }
 
     pub(super) fn snapshot(&self) -> Result<Arc<Snapshot>, RestoreError> {

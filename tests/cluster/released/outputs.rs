@@ -35,7 +35,7 @@ const PRINTED_BY_COMMANDS: &str = "/api/members/leave /api/members/remove /api/m
 
 /// The routes whose response only a command reads. Other tests run those commands.
 const READ_BY_COMMANDS: &str = "/api/backup/export/upload /api/backup/export/progress /api/restore/roles \
-    /api/seed/adopt /api/seed/discard";
+    /api/restore/tables/check /api/restore/roles/grant /api/seed/adopt /api/seed/discard";
 
 /// The statements other than `SELECT *` that return rows with fixed columns.
 const STATEMENTS: [&str; 6] = [

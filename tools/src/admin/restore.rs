@@ -2,10 +2,12 @@
 //!
 //! ```text
 //! unpack    tar archives go into a temporary directory, and so do the files of an object store
+//! targets   refuse tables that have other rows, unless --merge accepts the conflicts
 //! check     read all rows before sending any, so that a corrupt backup changes nothing
 //! tables    the node creates missing tables and rejects incompatible ones
 //! roles     with --roles, the node creates the missing roles
-//! rows      sent in chunks; a progress file next to the backup records the position
+//! rows      sent in chunks; a progress file records the position
+//! grants    the node returns the grants that ended with a dropped table or keyspace
 //! ```
 //!
 //! Merging rows is idempotent. A chunk whose response was lost is therefore resent, and an
@@ -13,6 +15,7 @@
 //! [`StoredRows`].
 
 mod archive;
+mod occupied;
 mod progress;
 mod reader;
 mod remote;
@@ -45,6 +48,7 @@ const STDIN: &str = "-";
 
 /// `starling restore`.
 #[derive(Debug, Clone, clap::Args)]
+#[expect(clippy::struct_excessive_bools, reason = "each one is a flag")]
 pub struct RestoreArgs {
     #[command(flatten)]
     admin: AdminArgs,
@@ -72,8 +76,8 @@ pub struct RestoreArgs {
     changes: Vec<PathBuf>,
     #[command(flatten)]
     key: KeyArgs,
-    /// Keep temporary files in DIR. Archives need as much space as they have, and --from needs that
-    /// of a few SSTables per node.
+    /// Keep temporary files and the progress in DIR. Archives need as much space as they have, and
+    /// --from needs that of a few SSTables per node.
     #[arg(long, value_name = "DIR", default_value = ".")]
     work_dir: PathBuf,
     #[command(flatten)]
@@ -109,6 +113,18 @@ enum RestoreError {
     Node(#[from] AdminError),
     #[error("{0}. Run the same command again to finish the restore")]
     Interrupted(AdminError),
+    #[error(
+        "no row was restored, because these tables have other rows or tombstones, or would get the \
+         rows of several tables: {tables}. Values with the same key would conflict, and one would \
+         be hidden. Restore under another name with --into, select other tables with --table, or \
+         accept the conflicts with --merge"
+    )]
+    Occupied { tables: String },
+    #[error(
+        "the rows are restored, but not all grants: {0}. Run the same command again as a superuser \
+         to finish the restore"
+    )]
+    Grants(AdminError),
     #[error("all tables were restored except these:\n{}", refusals.join("\n"))]
     Partial { output: String, refusals: Vec<String> },
 }
@@ -150,7 +166,7 @@ pub fn restore(args: &RestoreArgs, open: OpenBackup) -> Exit {
             }
             note(&error.to_string());
             match error {
-                RestoreError::Interrupted(error) => error.exit(),
+                RestoreError::Interrupted(error) | RestoreError::Grants(error) => error.exit(),
                 RestoreError::Usage(_) => Exit::Usage,
                 _ => Exit::Failed,
             }
@@ -273,6 +289,13 @@ struct Source {
 impl Source {
     fn local(folders: &[PathBuf]) -> Self {
         Self { folders: folders.to_vec(), names: Vec::new(), fetch: None, remote: None }
+    }
+
+    /// Returns the first directory, if it is writable and outlasts the command.
+    fn writable_folder(&self) -> Option<&Path> {
+        let folder = self.folders.first()?;
+        let is_temporary = self.names.iter().any(|(temporary, _)| folder.starts_with(temporary));
+        (!is_temporary && tempfile::tempfile_in(folder).is_ok()).then_some(folder.as_path())
     }
 
     /// Replaces the temporary directories in a message, which are gone when the user reads it. Those

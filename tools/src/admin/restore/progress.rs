@@ -1,16 +1,21 @@
 //! The progress file from which an interrupted restore resumes.
+//!
+//! Invariant: the file names a table before the first row is sent to it. The next attempt can
+//! therefore tell the rows of this restore from those of other writers.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use api::{RestoreTarget, Status};
 use serde::{Deserialize, Serialize};
-use shell::common::state_file::StateFile;
+use shell::common::screen::note;
+use shell::common::state_file::{StateError, StateFile};
 
 use super::super::AdminArgs;
 use super::super::http::{AdminError, Answer};
 use super::StoredPiece;
 
-/// The contents of the progress file next to the backup.
+/// The contents of the progress file.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(super) struct Progress {
     pub(super) backup: String,
@@ -24,6 +29,49 @@ pub(super) struct Progress {
     pub(super) remote: Option<(String, String)>,
     /// The reason for each table that was left out.
     pub(super) refusals: Vec<String>,
+    /// Identifies the data. Unlike `backup`, it stays the same if a part is left out.
+    #[serde(default)]
+    pub(super) origin: String,
+    /// The ids and epochs of the tables that any attempt may have sent rows to.
+    #[serde(default)]
+    pub(super) begun: BTreeSet<(u32, u32)>,
+}
+
+/// Writes the progress file. A restore also works without one.
+pub(super) struct ProgressFile {
+    file: StateFile<Progress>,
+    /// The backup may be being restored into another cluster at the same time.
+    is_in_use: bool,
+    has_failed: bool,
+}
+
+impl ProgressFile {
+    pub(super) fn lock(path: &Path) -> Self {
+        let mut file = StateFile::at(path);
+        let is_in_use = matches!(file.lock(), Err(StateError::InUse));
+        Self { file, is_in_use, has_failed: false }
+    }
+
+    /// Replaces the file, and reports the first failure.
+    pub(super) fn store(&mut self, progress: &Progress) {
+        let stored =
+            if self.is_in_use { Err(StateError::InUse) } else { self.file.store(progress) };
+        if let Err(error) = stored
+            && !std::mem::replace(&mut self.has_failed, true)
+        {
+            note(&format!(
+                "cannot write {}: {error}; if this restore is interrupted, it will start over, and \
+                 need --merge",
+                self.file.path().display()
+            ));
+        }
+    }
+
+    pub(super) fn remove(self) {
+        if !self.is_in_use {
+            let _ = self.file.remove();
+        }
+    }
 }
 
 impl Progress {
@@ -50,8 +98,27 @@ impl Progress {
     }
 
     /// Whether both describe the same cluster and target tables, with no TRUNCATE in between.
-    pub(super) fn is_of(&self, other: &Self) -> bool {
+    fn is_of(&self, other: &Self) -> bool {
         (&self.cluster, &self.tables) == (&other.cluster, &other.tables)
+    }
+
+    /// Notes that rows are about to be sent to a table. Returns whether that is new.
+    pub(super) fn begin(&mut self, to: &RestoreTarget) -> bool {
+        self.begun.insert((to.table, to.epoch))
+    }
+
+    pub(super) fn has_begun(&self, to: &RestoreTarget) -> bool {
+        self.begun.contains(&(to.table, to.epoch))
+    }
+
+    /// Takes over what an unfinished restore of the same data has done.
+    pub(super) fn inherit(&mut self, noted: Self) {
+        if noted.backup == self.backup && noted.is_of(self) {
+            note(&format!("resuming after {} rows", noted.rows.iter().sum::<u64>()));
+            *self = noted;
+        } else if noted.cluster == self.cluster {
+            self.begun = noted.begun;
+        }
     }
 
     /// Returns the index of the table to start or continue.
@@ -72,10 +139,10 @@ impl Progress {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::*;
 
-    fn target(name: &str) -> RestoreTarget {
+    pub(in crate::admin::restore) fn target(name: &str) -> RestoreTarget {
         let (keyspace, name) = ("app".to_owned(), name.to_owned());
         let into = format!("app.{name}");
         RestoreTarget { keyspace, name, into, table: 1, epoch: 0, lives_on: false, columns: None }
@@ -96,6 +163,20 @@ mod tests {
     }
 
     #[test]
+    fn a_restore_from_other_parts_starts_over_and_remembers_the_tables_that_it_has_begun() {
+        let mut noted = Progress { backup: "all".to_owned(), rows: vec![7], ..Progress::default() };
+        assert!(noted.begin(&target("a")) && !noted.begin(&target("a")));
+        for (backup, cluster, rows, has_begun) in
+            [("all", None, 1, true), ("fewer", None, 0, true), ("all", Some("other"), 0, false)]
+        {
+            let (backup, cluster) = (backup.to_owned(), cluster.map(str::to_owned));
+            let mut progress = Progress { backup, cluster, ..Progress::default() };
+            progress.inherit(noted.clone());
+            assert_eq!((progress.rows.len(), progress.has_begun(&target("a"))), (rows, has_begun));
+        }
+    }
+
+    #[test]
     fn saved_progress_round_trips_and_applies_only_to_the_same_tables() {
         let home = tempfile::tempdir().unwrap();
         let path = home.path().join("restored-all.json");
@@ -108,6 +189,8 @@ mod tests {
             from: Some(vec![0, 255]),
             remote: None,
             refusals: vec!["too old".to_owned()],
+            origin: "o".to_owned(),
+            begun: BTreeSet::from([(1, 0)]),
         };
         StateFile::at(&path).store(&progress).unwrap();
         assert_eq!(Progress::read(&path), Some(progress.clone()));

@@ -32,6 +32,12 @@ pub trait StoredRows {
     /// A unique name for the backup.
     fn name(&self) -> String;
 
+    /// Like [`Self::name`], but the same whichever nodes' copies are read. If only the name changes
+    /// after an interruption, the restore starts over without needing `--merge`.
+    fn origin(&self) -> String {
+        self.name()
+    }
+
     /// When it was taken, in microseconds since the Unix epoch.
     fn taken_us(&self) -> i64;
 

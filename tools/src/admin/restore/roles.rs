@@ -1,6 +1,6 @@
-//! `starling restore --roles`: has the node create the roles of a backup.
+//! Has the node create the roles of a backup (`--roles`), and return the grants on dropped tables.
 
-use api::RolesReport;
+use api::{RestoreTargets, ReturnedGrant, RolesReport};
 use shell::common::screen::note;
 
 use super::super::http::Answer;
@@ -24,11 +24,47 @@ impl RestoreArgs {
                 Answer::post_bytes(&self.admin, "/api/restore/roles/check", &[], &[], &[])?;
             }
             return Ok(Some(metadata));
-        } else if count > 0 && !self.dry_run {
-            let roles = counted(count);
-            warn(&[format!("this restore leaves out {roles} and all grants: use --roles")]);
         }
         Ok(None)
+    }
+
+    /// Warns if the backup has roles that the cluster will lack.
+    pub(super) fn warn_of_roles(&self, backup: &dyn StoredRows, targets: &RestoreTargets) {
+        let count = backup.role_count();
+        match targets.roles_missing {
+            None if count > 0 && !self.roles => warn(&[
+                "this node's release returns no grants: use --roles for missing roles, and GRANT \
+                 for the others"
+                    .to_owned(),
+            ]),
+            Some(missing @ 1..) if !self.roles && self.dropped.is_none() => {
+                let roles = counted(missing);
+                warn(&[format!("this restore leaves out {roles} and their grants: use --roles")]);
+            }
+            _ => {}
+        }
+    }
+
+    /// Has the node return up to `count` grants that a DROP has ended, and prints each.
+    pub(super) fn return_grants(
+        &self,
+        backup: &dyn StoredRows,
+        selection: &Selection,
+        count: usize,
+    ) -> Result<(), RestoreError> {
+        let (metadata, query) = (backup.metadata(), selection.query());
+        for number in 0..count {
+            let answer =
+                Answer::post_bytes(&self.admin, "/api/restore/roles/grant", &query, &[], &metadata);
+            let (ReturnedGrant { statement }, _) =
+                answer.map_err(RestoreError::Grants)?.read_as()?;
+            let Some(statement) = statement else { break };
+            if number == 0 {
+                note("these grants have returned. REVOKE any that should no longer apply:");
+            }
+            note(&format!("  {statement};"));
+        }
+        Ok(())
     }
 
     /// Has the node create the roles that the cluster lacks. Their tables must exist.

@@ -7,13 +7,13 @@ use api::{MAY_REAPPEAR, RestoreOutcome, RestoreTarget, RestoreTargets};
 use serde_json::json;
 use shell::common::print::Table;
 use shell::common::screen::note;
-use shell::common::state_file::{StateError, StateFile};
 
 use super::super::http::{AdminError, Answer, retry};
 use super::super::outcome::report_restore;
 use super::super::throttle::Throttle;
 use super::super::warn;
-use super::progress::Progress;
+use super::occupied::merge_warnings;
+use super::progress::{Progress, ProgressFile};
 use super::selection::Selection;
 use super::{RestoreArgs, RestoreError, Source, StoredPiece, StoredRows};
 
@@ -49,42 +49,40 @@ impl RestoreArgs {
             self.send_roles(roles.as_deref(), &selection)?;
             return Ok(self.shown([].into_iter()));
         }
-        let folder = if source.remote.is_some() { &self.work_dir } else { &source.folders[0] };
-        let path = self.progress_path(folder);
-        let noted = Progress::read(&path).filter(|noted| noted.backup == backup.name());
-        // A resumed restore has already verified the backup.
-        if !noted.as_ref().map_or(Ok(false), |noted| noted.can_continue(&self.admin))? {
+        let path = self.progress_path(source.writable_folder().unwrap_or(&self.work_dir));
+        let until = self.until.map(|until_us| format!(" until {until_us}"));
+        let origin = backup.origin() + &until.unwrap_or_default();
+        let noted = Progress::read(&path).filter(|noted| noted.origin == origin);
+        if !self.merge {
+            self.check_targets(backup, &selection, noted.as_ref())?;
+        }
+        // A resumed restore has already verified the backup. The nodes verify dropped rows.
+        let resumed = noted.as_ref().filter(|noted| noted.backup == backup.name());
+        let is_checked = resumed.map_or(Ok(false), |noted| noted.can_continue(&self.admin))?;
+        if !is_checked && self.dropped.is_none() {
             check(backup, &selection, false)?;
         }
         let mut targets = self.targets(backup, &selection)?;
-        let place = |it: &RestoreTarget| {
-            stored.iter().position(|own| own.0 == it.keyspace && own.1 == it.name)
+        let place = |to: &RestoreTarget| {
+            stored.iter().position(|own| own.0 == to.keyspace && own.1 == to.name)
         };
         targets.tables.sort_by_cached_key(place);
         warn(&targets.warnings);
-        let occupied = &targets.occupied;
-        if let Some([before, _]) = &merge_warnings(targets.tables.iter(), occupied) {
-            note(before);
-        }
+        self.warn_of_roles(backup, &targets);
         let mut progress = Progress {
             backup: backup.name(),
-            cluster: targets.cluster_id,
-            tables: targets.tables,
+            origin,
+            cluster: targets.cluster_id.clone(),
+            tables: targets.tables.clone(),
             remote: source.remote.clone(),
             ..Progress::default()
         };
-        if let Some(noted) = noted.filter(|noted| noted.is_of(&progress)) {
-            note(&format!("resuming after {} rows", noted.rows.iter().sum::<u64>()));
-            progress = noted;
-        }
-        let sent = self.send_roles(roles.as_deref(), &selection);
-        let sent = sent.and_then(|()| self.send(backup, &mut progress, &path));
-        let sent = sent.and_then(|()| {
-            let merged = progress.tables.iter().zip(&progress.rows).filter(|(_, rows)| **rows > 0);
-            if let Some([_, after]) = &merge_warnings(merged.map(|(table, _)| table), occupied) {
-                note(after);
+        let sent = self.refuse_occupied(&targets, noted.as_ref()).and_then(|()| {
+            if let Some(noted) = noted {
+                progress.inherit(noted);
             }
-            self.summary(&progress)
+            self.send_roles(roles.as_deref(), &selection)?;
+            self.fill(backup, &selection, &targets, &mut progress, &path)
         });
         let outcome = RestoreOutcome {
             subject: RestoreTarget::subject(&progress.tables),
@@ -93,6 +91,34 @@ impl RestoreArgs {
         };
         report_restore(&self.admin, &outcome);
         sent
+    }
+
+    /// Sends the rows and returns the grants. `path` is that of the progress file.
+    fn fill(
+        &self,
+        backup: &dyn StoredRows,
+        selection: &Selection,
+        targets: &RestoreTargets,
+        progress: &mut Progress,
+        path: &Path,
+    ) -> Result<String, RestoreError> {
+        // The rows of an earlier attempt are no reason for a warning.
+        let is_foreign = |to: &&RestoreTarget| self.merge || to.lives_on;
+        let foreign = targets.tables.iter().filter(is_foreign);
+        if let Some([before, _]) = &merge_warnings(foreign, &targets.occupied) {
+            note(before);
+        }
+        let mut file = ProgressFile::lock(path);
+        self.send(backup, progress, &mut file)?;
+        // Until now, a missing grant has kept the application away from the unfinished table.
+        self.return_grants(backup, selection, targets.grants_due)?;
+        file.remove();
+        let merged = progress.tables.iter().zip(&progress.rows).filter(|(_, rows)| **rows > 0);
+        let merged = merged.map(|(table, _)| table).filter(is_foreign);
+        if let Some([_, after]) = &merge_warnings(merged, &targets.occupied) {
+            note(after);
+        }
+        self.summary(progress)
     }
 
     /// Returns the output of a restore that has reached its last table.
@@ -127,19 +153,18 @@ impl RestoreArgs {
         &self,
         backup: &dyn StoredRows,
         progress: &mut Progress,
-        path: &Path,
+        file: &mut ProgressFile,
     ) -> Result<(), RestoreError> {
         let mut pace = Throttle::new();
-        let mut can_note = true;
-        let mut file = StateFile::at(path);
-        // The backup may be read-only, or being restored into another cluster at the same time.
-        let is_in_use = matches!(file.lock(), Err(StateError::InUse));
         while let Some(at) = progress.next_table() {
             let target = progress.tables[at].clone();
             let table = (target.keyspace.clone(), target.name.clone());
             let (from, new_ids) = (progress.from.as_deref(), target.columns.as_ref());
             let mut piece = backup.piece(&table, from, new_ids, target.lives_on)?;
             if piece.count > 0 {
+                if progress.begin(&target) {
+                    file.store(progress);
+                }
                 match self.send_piece(&target, backup.taken_us(), &piece.rows) {
                     Err(AdminError::Refused { message, .. }) if message.contains(MAY_REAPPEAR) => {
                         piece = StoredPiece::refused(message);
@@ -148,20 +173,8 @@ impl RestoreArgs {
                 }
             }
             progress.advance(at, piece);
-            let stored = if is_in_use { Err(StateError::InUse) } else { file.store(progress) };
-            if let Err(error) = stored
-                && std::mem::take(&mut can_note)
-            {
-                let path = path.display();
-                note(&format!(
-                    "cannot write {path}: {error}; if this restore is interrupted, it will start \
-                     over"
-                ));
-            }
+            file.store(progress);
             pace.tell(|| format!("{}: {} rows", target.into, progress.rows[at]));
-        }
-        if !is_in_use {
-            let _ = file.remove();
         }
         Ok(())
     }
@@ -214,26 +227,4 @@ fn check(
         counts.push((table, rows));
     }
     Ok(counts)
-}
-
-/// Returns what to say before and after a restore into tables that have data.
-fn merge_warnings<'a>(
-    tables: impl Iterator<Item = &'a RestoreTarget>,
-    occupied: &[u32],
-) -> Option<[String; 2]> {
-    let has_data = |target: &&RestoreTarget| occupied.contains(&target.table);
-    let names: Vec<_> = tables.filter(has_data).map(|it| it.into.as_str()).collect();
-    let names = Some(names.join(", ")).filter(|names| !names.is_empty())?;
-    let advice = "To get such rows back, restore under another name with --into, or TRUNCATE the \
-                  table and restore again";
-    Some([
-        format!(
-            "warning: the backup will be merged with the data in {names}. Rows that were deleted \
-             or updated since the backup will stay so. {advice}"
-        ),
-        format!(
-            "warning: no DELETE or UPDATE in {names} was undone, although the counts include \
-             their rows. {advice}"
-        ),
-    ])
 }
