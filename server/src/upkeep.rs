@@ -8,6 +8,7 @@ pub mod index;
 pub mod moves;
 pub mod pass;
 pub mod reclaim;
+pub mod rewrite;
 pub mod scrub;
 pub mod shared_time;
 mod steady_time;

@@ -49,6 +49,7 @@ use crate::upkeep::moves::{DepartureState, MoveProgress, Moves, PastReports};
 use crate::upkeep::pass::Pass;
 use crate::upkeep::reclaim::change_logs::LogRetention;
 use crate::upkeep::reclaim::schedule::Reclaimer;
+use crate::upkeep::rewrite::Rewriter;
 use crate::upkeep::scrub::Scrub;
 
 /// The interval of an internode connection's liveness check. The connection is closed after ten
@@ -89,6 +90,7 @@ pub(super) struct NodeParts {
     pub(super) phase: Arc<ArcSwap<Phase>>,
     pub(super) handoff: Arc<HandOffProgress>,
     pub(super) reclaimer: Arc<Reclaimer>,
+    pub(super) rewriter: Arc<Rewriter>,
     pub(super) traces: Arc<Traces>,
     pub(super) moves: Arc<MoveProgress>,
     pub(super) reports: Arc<Reports>,
@@ -170,6 +172,7 @@ impl NodeParts {
         let reclaimer = Reclaimer::new(job_context.clone(), Arc::clone(&witness), config.gc.age);
         let parts = Self {
             reclaimer: Arc::new(reclaimer),
+            rewriter: rewriter(&engine, &commits, &threads)?,
             reports: Arc::new(Reports::new(peers.clone())),
             clock,
             write_clock,
@@ -603,6 +606,15 @@ fn job_context(coordinator: &Coordinator, peers: Peers) -> JobContext {
 fn scrub(engine: &Arc<dyn Engine>, clock: &Arc<dyn Clock>, threads: &Threads) -> Arc<Scrub> {
     let has_threads = matches!(threads, Threads::Own { .. });
     Scrub::new(Arc::clone(engine), Arc::clone(clock), has_threads)
+}
+
+fn rewriter(
+    engine: &Arc<dyn Engine>,
+    commits: &CommitHandle,
+    threads: &Threads,
+) -> anyhow::Result<Arc<Rewriter>> {
+    let has_threads = matches!(threads, Threads::Own { .. });
+    Ok(Arc::new(Rewriter::new(Arc::clone(engine), commits.clone(), has_threads)?))
 }
 
 /// The limits on stored request traces.

@@ -384,6 +384,8 @@ impl NodeParts {
         let (peers, proposals) = (self.peers.clone(), Arc::clone(&self.proposals));
         jobs.start("waits", upkeep::waits::keep(peers, proposals, self.config.gc.clone()));
         jobs.start_on(&bulk, "daily pass", self.pass().run());
+        let rewriter = Arc::clone(&self.rewriter);
+        jobs.start_on(&bulk, "rewrite", async move { rewriter.run().await });
         let receipt_age = self.config.counters.receipt_age;
         let receipts = upkeep::reclaim::receipts::run(self.job_context.clone(), receipt_age);
         jobs.start_on(&bulk, "receipts", receipts);

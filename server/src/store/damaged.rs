@@ -3,8 +3,10 @@
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
+use super::directory::sync_directory;
 use super::engine::EngineError;
 use super::loss;
+use super::rocks::sectors::ORIGINALS;
 
 /// The name prefix of damaged stores.
 const PREFIX: &str = "rows.damaged-";
@@ -22,6 +24,31 @@ pub(super) fn count(rows: &Path) -> u64 {
 pub(super) fn release(rows: &Path) {
     // If this fails, the directory is only kept longer.
     _ = File::create(rows.with_file_name(format!("{PREFIX}{}", count(rows))).join(RELEASED));
+}
+
+/// See [`super::engine::Maintenance::erase_damaged`]. An emptied store keeps its directory, whose
+/// number counts the salvages.
+pub(super) fn erase(rows: &Path) -> Result<Vec<PathBuf>, EngineError> {
+    let home = rows.parent().unwrap_or(rows);
+    let released = released(home)?;
+    for store in &released {
+        let failed = |error| EngineError::io(&error, &format!("empty {}", store.display()));
+        for entry in fs::read_dir(store).map_err(failed)? {
+            let path = entry.map_err(failed)?.path();
+            if path.is_dir() {
+                fs::remove_dir_all(path).map_err(failed)?;
+            } else if !path.ends_with(RELEASED) {
+                fs::remove_file(path).map_err(failed)?;
+            }
+        }
+        sync_directory(store)?;
+    }
+    // A power cut must not bring back the files that RocksDB has deleted.
+    sync_directory(rows)?;
+    let stores = list(home)?.into_iter().map(|(_, path)| path);
+    let kept = stores.filter(|store| !released.contains(store)).chain([rows.join(ORIGINALS)]);
+    let kept = kept.filter(|path| path.try_exists().unwrap_or(true));
+    Ok(kept.map(|path| std::path::absolute(&path).unwrap_or(path)).collect())
 }
 
 /// Returns the path for the next damaged store.

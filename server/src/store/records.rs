@@ -9,6 +9,7 @@ pub mod lone_writes;
 pub mod old_copy;
 pub mod peer_places;
 pub mod recovered;
+pub mod rewrite;
 pub mod saved;
 pub mod suspect_ranges;
 

@@ -32,6 +32,7 @@ mod read;
 mod read_time;
 mod reclaim;
 mod reread;
+mod rewrite;
 mod room;
 pub(super) mod sectors;
 mod small_tables;
@@ -482,6 +483,31 @@ impl Maintenance for RocksEngine {
 
     fn compact_emptied(&self, family: Family, range: &KeyRange) -> Result<(), EngineError> {
         self.flush_and_compact(family, range)
+    }
+
+    fn begin_rewrite(&self, sequence: u64) -> Result<bool, EngineError> {
+        self.flush_for_rewrite(sequence)
+    }
+
+    fn rewrite_part(
+        &self,
+        family: Family,
+        range: &KeyRange,
+        bytes: u64,
+    ) -> Result<KeyRange, EngineError> {
+        self.compact_part(family, range, bytes)
+    }
+
+    fn old_files(&self) -> Result<Vec<PathBuf>, EngineError> {
+        self.files_to_retire()
+    }
+
+    fn retire_files(&self, files: &[PathBuf]) -> Result<Vec<PathBuf>, EngineError> {
+        self.retire(files)
+    }
+
+    fn erase_damaged(&self) -> Result<Vec<PathBuf>, EngineError> {
+        damaged::erase(&self.path)
     }
 
     fn copy_to(&self, folder: &Path) -> Result<(), EngineError> {

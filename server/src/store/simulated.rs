@@ -391,6 +391,11 @@ impl Maintenance for MemoryEngine {
         self.disk.0.read().faults.is_congested
     }
 
+    fn begin_rewrite(&self, _sequence: u64) -> Result<bool, EngineError> {
+        // Only the WAL and the synced rows beneath it can have replaced values.
+        self.sync().map(|()| true)
+    }
+
     fn recovery(&self) -> Recovery {
         if self.disk.0.read().is_damaged { Recovery::Damaged } else { Recovery::Whole }
     }

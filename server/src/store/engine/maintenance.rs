@@ -111,6 +111,51 @@ pub trait Maintenance: Send + Sync {
         Ok(())
     }
 
+    /// Prepares a [rewrite](crate::upkeep::rewrite) of what was written up to `sequence`. Returns
+    /// `false`, and does nothing, while a reader has an older snapshot. This is slow.
+    ///
+    /// # Errors
+    /// A disk error.
+    fn begin_rewrite(&self, sequence: u64) -> Result<bool, EngineError>;
+
+    /// Rewrites about the first `bytes` of a range without its deleted and replaced values, and
+    /// returns that part of the range. This is slow.
+    ///
+    /// # Errors
+    /// The part may still have such values.
+    fn rewrite_part(
+        &self,
+        _family: Family,
+        range: &KeyRange,
+        _bytes: u64,
+    ) -> Result<KeyRange, EngineError> {
+        Ok(range.clone())
+    }
+
+    /// Returns the files that can have old values although all parts are rewritten.
+    ///
+    /// # Errors
+    /// A disk error.
+    fn old_files(&self) -> Result<Vec<PathBuf>, EngineError> {
+        Ok(Vec::new())
+    }
+
+    /// Takes a step towards the deletion of [`Self::old_files`], and returns those that are left.
+    ///
+    /// # Errors
+    /// A disk error.
+    fn retire_files(&self, _files: &[PathBuf]) -> Result<Vec<PathBuf>, EngineError> {
+        Ok(Vec::new())
+    }
+
+    /// Empties the damaged stores whose rows other replicas had. Returns the other damaged files.
+    ///
+    /// # Errors
+    /// A disk error.
+    fn erase_damaged(&self) -> Result<Vec<PathBuf>, EngineError> {
+        Ok(Vec::new())
+    }
+
     /// Writes a point-in-time copy of all committed data into a new directory on the store's file
     /// system; see [`crate::store::rocks::CheckpointReader`]. Commits continue meanwhile.
     ///

@@ -30,7 +30,7 @@ const ERRORS: [Errno; 3] = [Errno::IO, Errno::NODATA, Errno::ILSEQ];
 const NOTE: &str = "READ_ERROR";
 
 /// The directory that keeps the originals of replaced files.
-const ORIGINALS: &str = "unreadable";
+pub(in crate::store) const ORIGINALS: &str = "unreadable";
 
 /// How long a read must fail before a start searches for bad sectors, and how much longer before a
 /// block is given up.
