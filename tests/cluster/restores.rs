@@ -1,6 +1,8 @@
 //! What an operator sees of a restore: its warnings, names, progress file and events, and the page
 //! about undoing a statement.
 
+mod occupied;
+
 use std::fs;
 use std::process::{Command, Stdio};
 
@@ -131,7 +133,8 @@ fn tables_are_named_as_in_cql_and_get_their_change_logs() -> Result<()> {
     let events =
         sorted(&cluster, &format!("SELECT k FROM app.c USING CHANGES AFTER {}", start[0]))?;
     ensure!(events.contains(&"7".to_owned()), "{events:?}");
-    let said = operator.run(&cluster, "restore URL --table app.\"Orders\" --into app.b", 0)?;
+    let said =
+        operator.run(&cluster, "restore URL --table app.\"Orders\" --into app.b --merge", 0)?;
     ensure!(said.contains("table app.b has no change log"), "{said}");
     cluster.finish()
 }
@@ -169,7 +172,7 @@ fn an_abandoned_restore_is_continued_only_in_its_own_tables() -> Result<()> {
     ] {
         fs::write(&path, &progress)?;
         cluster.define(&[statement])?;
-        let said = operator.run(cluster, "restore --from URL", 0)?;
+        let said = operator.run(cluster, "restore --from URL --merge", 0)?;
         ensure!(said.contains("restored-all.json") && said.contains(phrase), "{said}");
         assert_eq!(sorted(cluster, "SELECT k FROM app.t")?, keys);
         assert_eq!(sorted(cluster, "SELECT k FROM later.t")?, ["1"]);

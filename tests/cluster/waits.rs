@@ -54,6 +54,6 @@ fn a_table_refuses_a_backup_from_before_its_purge_even_after_its_wait_is_raised(
     assert_eq!(partial.status.code(), Some(1));
     assert_eq!(client.rows_at("SELECT k FROM app.orders", Consistency::All)?.shown()?, ["1"]);
     client.run("TRUNCATE app.short")?;
-    succeed_on(address, &["restore", &old])?;
+    succeed_on(address, &["restore", &old, "--table", "app.short"])?;
     cluster.finish()
 }

@@ -216,7 +216,7 @@ fn five_nodes_under_load_are_restored_into_three_with_every_version_and_no_delet
     done(node, &["restore", &folder, "--table", "app.carts", "--into", "app.carts_monday"])?;
     let monday = SHOWN[0].replace("app.carts", "app.carts_monday");
     ensure!(shown(node, &[&monday])? == before[..1], "the restored table differs");
-    done(node, &["restore", &folder, "--table", "app.carts"])?;
+    done(node, &["restore", &folder, "--table", "app.carts", "--merge"])?;
     let alice = client.rows("SELECT note FROM app.carts WHERE who = 'alice'")?;
     ensure!(alice.count() == 0, "a deleted row is back: {alice:?}");
     target.finish()
@@ -289,7 +289,7 @@ fn a_table_restored_into_its_own_cluster_keeps_all_writes() -> Result<()> {
     // The restored rows are merged with the rows written since.
     node.client()?.run("TRUNCATE app.carts")?;
     write("carts", 3)?;
-    done(node, &["restore", &folder])?;
+    done(node, &["restore", &folder, "--merge"])?;
     for row in 0..5 {
         ensure!(notes("carts", row)? == ["0/0", "0/1", "0/2", "3/0", "3/1", "3/2"], "{row}");
     }
@@ -327,7 +327,7 @@ fn tables_are_restored_with_their_types_into_any_keyspace() -> Result<()> {
     ] {
         // On the second restore, the table already exists.
         (0..2).try_for_each(|_| {
-            done(node, &[&["restore", &folder], &words[..]].concat()).map(drop)
+            done(node, &[&["restore", &folder, "--merge"], &words[..]].concat()).map(drop)
         })?;
         let (keyspace, _) = table.split_once('.').context("a keyspace")?;
         let select =
@@ -500,7 +500,7 @@ fn a_restore_brings_back_purged_rows_and_keeps_newer_data() -> Result<()> {
         Ok(())
     })?;
     each(&["INSERT INTO TABLE (k, v) VALUES (3, 'new')"])?;
-    done(node, &["restore", &folder])?;
+    done(node, &["restore", &folder, "--merge"])?;
     for (table, third) in TABLES.into_iter().zip([&["new", "old"][..], &["new"]]) {
         for (key, expected) in [(1, &["old"][..]), (2, &["new"]), (3, third)] {
             let select = format!("SELECT v FROM app.{table} WHERE k = {key}");

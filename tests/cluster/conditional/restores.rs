@@ -26,7 +26,7 @@ fn a_restore_keeps_the_conditional_writes_of_the_backup_and_of_the_target() -> R
     insert(&cluster, "newer", "b")?;
 
     // The target's rows are older than those of the backup, or newer.
-    other.command(0, &["restore", &first])?;
+    other.command(0, &["restore", &first, "--merge"])?;
     expect_both(&other, "t")?;
     for table in ["older", "newer"] {
         restore_into(&cluster, &first, table)?;
@@ -46,7 +46,7 @@ fn a_restore_keeps_the_conditional_writes_of_the_backup_and_of_the_target() -> R
     let second = back_up(&cluster, &home.path().join("second"))?;
     apply(&other, "DELETE FROM siblings.t WHERE k = 2 IF EXISTS")?;
     apply(&other, "INSERT INTO siblings.t (k, a, b) VALUES (2, 3, 3) IF NOT EXISTS")?;
-    other.command(0, &["restore", &second, "--table", "siblings.t"])?;
+    other.command(0, &["restore", &second, "--table", "siblings.t", "--merge"])?;
     assert_eq!(read(&other, "siblings", "t", 2)?, ["2 | null", "3 | 3"]);
 
     for ending in ["TRUNCATE", "DROP TABLE"] {
@@ -90,7 +90,7 @@ fn back_up(cluster: &Cluster, folder: &Path) -> Result<String> {
 fn restore_into(cluster: &Cluster, backup: &str, table: &str) -> Result<()> {
     for mode in MODES {
         let (from, into) = (format!("{mode}.t"), format!("{mode}.{table}"));
-        cluster.command(0, &["restore", backup, "--table", &from, "--into", &into])?;
+        cluster.command(0, &["restore", backup, "--table", &from, "--into", &into, "--merge"])?;
     }
     Ok(())
 }

@@ -75,13 +75,13 @@ fn a_restore_keeps_hidden_values_and_counts_no_increment_twice() -> Result<()> {
     expect_users(&mut reader, "copy.users", USERS)?;
     expect_hits(&mut reader, "copy.hits", HITS)?;
     increment(&mut clients, "copy.hits", 100)?;
-    cluster.command(2, &restore_copy)?;
+    cluster.command(2, &[&restore_copy[..], &["--merge"]].concat())?;
     expect_hits(&mut reader, "copy.hits", &["1 | 333 | 666", "2 | 330 | 666"])?;
 
     // Into a truncated table, whose new increments are added to the restored ones.
     cluster.define(&["TRUNCATE app.hits"])?;
     increment(&mut clients, "app.hits", 1_000)?;
-    cluster.command(0, &["restore", &folder, "--table", "app.hits"])?;
+    cluster.command(0, &["restore", &folder, "--table", "app.hits", "--merge"])?;
     expect_hits(&mut reader, "app.hits", &["1 | 3033 | 6066", "2 | 3030 | 6066"])?;
     cluster.finish()
 }

@@ -43,10 +43,10 @@ fn roles_are_restored_from_an_archive_on_request() -> Result<()> {
     };
     let mut admin = target.nodes()[0].client()?;
     let without = notes("")?;
-    ensure!(without.contains("leaves out 3 roles and all grants: use --roles"), "{without}");
+    ensure!(without.contains("leaves out 2 roles and their grants: use --roles"), "{without}");
     assert_eq!(admin.rows("LIST ROLES")?.texts("role")?, ["admin", "bob"]);
     for created in ["restored 2 roles", "restored 0 roles"] {
-        let with = notes("--roles")?;
+        let with = notes("--roles --merge")?;
         ensure!(with.contains(created) && with.contains("have now: bob\n"), "{with}");
     }
 
@@ -59,6 +59,70 @@ fn roles_are_restored_from_an_archive_on_request() -> Result<()> {
     let log = target.nodes()[0].log()?;
     ensure!(log.contains("created the roles [ann, readers]") && !log.contains("$argon2"), "{log}");
     target.finish()
+}
+
+#[test]
+fn grants_return_with_a_dropped_table_or_keyspace() -> Result<()> {
+    let builder = Cluster::builder("grants-return").nodes(1).secured().listed(REFUSALS);
+    let cluster = builder.start_app(CLUSTER)?;
+    let (user, node) = (User::of(&cluster)?, cluster.addresses()[0]);
+    let mut admin = cluster.nodes()[0].client()?;
+    admin.run("CREATE ROLE 'Night \"shift\"; --'")?;
+    admin.run("GRANT SELECT, MODIFY ON KEYSPACE app TO 'Night \"shift\"; --'")?;
+    let grants = || -> Result<Vec<String>> {
+        let mut grants = cluster.nodes()[0].client()?.rows("LIST ALL PERMISSIONS")?.sorted()?;
+        grants.retain(|grant| !grant.starts_with("admin"));
+        Ok(grants)
+    };
+    let before = grants()?;
+    user.run("starling backup - --host $NODE --secret-file $SECRET > all.tar")?;
+    let restore = |options: &str| -> Result<Vec<String>> {
+        let line = format!("starling restore all.tar --host $NODE --secret-file $SECRET {options}");
+        let outcome = user.outcome(&line)?;
+        ensure!(outcome.status.success() && !outcome.stderr.contains("--roles"), "{outcome:?}");
+        let printed = outcome.stderr.lines().filter_map(|line| line.strip_prefix("  "));
+        Ok(printed.map(str::to_owned).collect())
+    };
+
+    admin.run("DROP TABLE app.t")?;
+    assert_eq!(restore("--table app.t --into app.copy")?, [""; 0]);
+    assert_eq!(restore("--table app.t")?, ["GRANT SELECT ON TABLE app.t TO readers;"]);
+    assert_eq!(Client::log_in(node, "ann", "of ann")?.rows("SELECT k FROM app.t")?.shown()?, ["7"]);
+    ensure!(cluster.nodes()[0].log()?.contains("done: GRANT SELECT ON TABLE app.t TO readers"));
+
+    admin.run("DROP KEYSPACE app")?;
+    assert_eq!(restore("")?.len(), 2);
+    assert_eq!(grants()?, before);
+
+    // A new role with an old name may be somebody else, so its grant is only printed.
+    admin.run("DROP KEYSPACE app")?;
+    admin.run("DROP ROLE 'Night \"shift\"; --'")?;
+    admin.run("CREATE ROLE 'Night \"shift\"; --'")?;
+    let printed = restore("")?;
+    ensure!(!grants()?.concat().contains("Night"));
+    admin.run(&printed[0])?;
+    assert_eq!(grants()?, before);
+    cluster.finish()
+}
+
+#[test]
+fn an_anonymous_restore_returns_no_grant() -> Result<()> {
+    let builder = Cluster::builder("grants-anonymous").nodes(1).secured().listed(REFUSALS);
+    let cluster = builder.set("listen.insecure=true").start_app(&CLUSTER[..3])?;
+    let user = User::of(&cluster)?;
+    let shell = |statements: &str| {
+        user.run(&format!("starling shell $NODE --secret-file $SECRET -e '{statements}'"))
+    };
+    user.run("starling secure nodes --host $NODE --secret-file $SECRET")?;
+    shell(&CLUSTER[3..5].join("; "))?;
+    user.run("starling backup - --host $NODE > all.tar")?;
+    shell("DROP TABLE app.t")?;
+    let restore = "starling restore all.tar --host $NODE";
+    user.refused(restore, 1, "the rows are restored, but not all grants")?;
+    ensure!(!shell("LIST ALL PERMISSIONS OF readers")?.contains("app.t"));
+    user.run(&format!("{restore} --secret-file $SECRET"))?;
+    ensure!(shell("LIST ALL PERMISSIONS OF readers")?.contains("app.t"));
+    cluster.finish()
 }
 
 #[test]

@@ -175,7 +175,7 @@ impl Model {
         self.expect_rows("app", &self.rows)
     }
 
-    /// Kills a restore after its first table. It is then either continued or abandoned.
+    /// Kills a restore at its first table. It is then either continued or abandoned.
     fn kill_restore(&mut self) -> Result<()> {
         self.cluster.define(&["DROP KEYSPACE IF EXISTS copy"])?;
         let progress = || fs::read(self.home.join("restored-app-into-copy.json")).ok();
@@ -189,7 +189,9 @@ impl Model {
         restore.kill()?;
         restore.wait()?;
         self.expire_locks()?;
-        if self.random.below(2) == 0 { self.finish_restore(self.newest()) } else { Ok(()) }
+        // A restore that has ended before the kill could be repeated only with `--merge`.
+        let is_continued = self.random.below(2) == 0 && progress().is_some();
+        if is_continued { self.finish_restore(self.newest()) } else { Ok(()) }
     }
 
     fn finish_restore(&self, backup: &Backup) -> Result<()> {

@@ -81,7 +81,7 @@ fn a_backup_is_restored_after_any_alter_and_into_other_data_centers() -> Result<
     let warning = "is created with replication = {'class': 'NetworkTopologyStrategy', 'west': 1}";
     ensure!(restored.stderr.matches(warning).count() == 2, "{restored:?}");
     assert_eq!(for_each_table(node, &select)?, before);
-    let restored = run(node, &["restore", later])?;
+    let restored = run(node, &["restore", later, "--merge"])?;
     let warning = "keyspace system_x has replication = ";
     ensure!(restored.status.success() && restored.stderr.contains(warning), "{restored:?}");
     assert_eq!(for_each_table(node, &select)?, before, "an unchanged row has a second version");
@@ -94,7 +94,7 @@ fn a_backup_is_restored_after_any_alter_and_into_other_data_centers() -> Result<
     for_each_table(node, &["DROP TABLE app.$name", RECREATED])?;
     a_sender_that_cannot_renumber_is_refused(node, &folder)?;
     for _ in 0..2 {
-        done(node, &["restore", &folder])?;
+        done(node, &["restore", &folder, "--merge"])?;
         assert_eq!(for_each_table(node, &select)?, before);
     }
     let extra = for_each_table(node, &["SELECT extra FROM app.$name"])?;

@@ -96,8 +96,11 @@ fn a_restore_keeps_the_conditional_writes_of_the_third_release() -> Result<()> {
     drop(client);
 
     restart_with(&mut cluster, 0, &place::binary()?)?;
-    cluster.command(0, &["restore", backup])?;
-    cluster.command(0, &["restore", backup, "--table", "app.merge", "--into", "app.copy"])?;
+    cluster.command(0, &["restore", backup, "--merge"])?;
+    cluster.command(
+        0,
+        &["restore", backup, "--table", "app.merge", "--into", "app.copy", "--merge"],
+    )?;
     let mut client = cluster.node(0).client()?;
     let mut read = |table| client.rows(&format!("SELECT a, b FROM app.{table}"))?.shown();
     assert_eq!(read("siblings")?, ["null | 1", "1 | null"]);
