@@ -5,9 +5,10 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::Command;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use harness::cluster::{settle, settle_true};
 use harness::commands::{command_on, run_on, succeed_on};
+use harness::manual::Manual;
 use harness::{Advice, Cluster, admin, damage, log, place, threads};
 
 const TABLE: &[&str] =
@@ -37,6 +38,33 @@ fn backups_that_start_together_all_complete() -> Result<()> {
     for backup in fs::read_dir(home.path().join("a/backups"))? {
         ensure!(listed.contains(&*backup?.file_name().to_string_lossy()), "{listed}");
     }
+    cluster.finish()
+}
+
+#[test]
+fn the_scheduled_backups_of_the_manual_continue_while_a_node_is_down() -> Result<()> {
+    let mut cluster = Cluster::builder("backups-scheduled").start_app(TABLE)?;
+    let (home, node) = (place::scratch("backups-scheduled")?, cluster.addresses()[0]);
+    let page = Manual::read("docs/how-to/back-up-to-object-storage.md")?;
+    let unit = page.block("ini")?.replace("\\\n", "");
+    let manifest = page.block("yaml")?;
+    let service = unit.lines().filter_map(|line| line.split_once("/usr/bin/starling "));
+    let job = manifest.split_once("args:").and_then(|(_, rest)| rest.split_once(']'));
+    let job = job.context("the CronJob has no arguments")?.0.replace(['[', ','], "");
+    cluster.wait_equal()?;
+    cluster.take_down(2)?;
+    let url = url_of(home.path());
+    let mut said = String::new();
+    for line in service.map(|(_, line)| line).chain([job.as_str()]) {
+        let line = line.replace("s3://backups/shop", &url);
+        let words: Vec<_> = line.split_whitespace().take_while(|word| *word != "--host").collect();
+        said += &succeed_on(node, &words)?.stderr;
+    }
+    let warning = format!("the backup lacks {}:", cluster.addresses()[2]);
+    assert_eq!(said.matches(&warning).count(), 2, "{said}");
+    ensure!(admin::values(node, "starling_backup_age_seconds")?[0].is_nan(), "no alert would fire");
+    let counts = cluster.command(0, &["restore", &url, "--accept-missing", "--dry-run"])?;
+    ensure!(counts.replace(' ', "").contains("app.t|1"), "{counts}");
     cluster.finish()
 }
 

@@ -155,13 +155,16 @@ fn manual(operator: Operator<'_>) -> Result<()> {
     ] {
         ensure!(manifest.contains(field), "the CronJob lacks {field}");
     }
+    let unit = unit.replace("\\\n", "");
     let service = unit.lines().filter_map(|it| it.trim().strip_prefix("ExecStart=/usr/bin/"));
-    let job =
-        manifest.lines().find_map(|it| it.trim().strip_prefix("args: ")).context("no args")?;
-    let job = format!("starling {}", job.replace(['[', ']', ','], ""));
+    let job = manifest.split_once("args:").and_then(|(_, rest)| rest.split_once(']'));
+    let job = job.context("no args")?.0.replace(['[', ','], "");
+    let job = format!("starling {}", job.split_whitespace().collect::<Vec<_>>().join(" "));
     for line in page.commands().chain(service.map(str::to_owned)).chain([job]) {
         let (words, _) = line.split_once(" --host").unwrap_or((&line, ""));
-        operator.done(words.strip_prefix("starling ").context("not a command of Starling")?)?;
+        operator.done(
+            words.trim_end().strip_prefix("starling ").context("not a command of Starling")?,
+        )?;
     }
     Ok(())
 }
