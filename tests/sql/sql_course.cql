@@ -90,6 +90,8 @@ INSERT INTO pupils (id) VALUES (1), (2) ON DUPLICATE KEY UPDATE age = 1;
 --! 2000 a plain INSERT
 INSERT OR REPLACE INTO pupils (id) VALUES (1);
 --! 2000 a plain INSERT
+INSERT OR REPLACE INTO fees SELECT * FROM pupils;
+--! 2000 only `starling shell` copies rows
 INSERT INTO fees (id) SELECT id FROM pupils;
 --! 2000 only `starling shell` copies rows
 INSERT INTO fees SELECT * FROM pupils;

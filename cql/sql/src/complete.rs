@@ -61,9 +61,11 @@ pub fn complete(text: &str, at: usize, names: &Names) -> Completion {
     let behind = tokens(rest_of_statement(&text[at..]));
     let whole: Vec<Token<'_>> = before.tokens.iter().chain(&behind).copied().collect();
     let in_batch = split(&text[..at]).rest.is_some_and(|rest| rest.open == Open::Batch);
+    // The query of `INSERT … SELECT` has its own table.
+    let query = before.tokens.iter().position(|token| token.is("SELECT"));
     let mut offer = Offer {
         names,
-        table: table_of(&whole),
+        table: table_of(&whole[query.unwrap_or(0)..]),
         word: before.word,
         is_lower: is_lower(&before),
         candidates: Vec::new(),

@@ -47,16 +47,16 @@ const HINTS: &[(&str, &str)] = &[
         "the only view is a MATERIALIZED VIEW, which shows a table under another primary key",
     ),
     (
+        "^ SELECT … <end> VALUES | ^ ( SELECT … <end> VALUES | INTO … ^ SELECT … <end> `(` | \
+         ^ AS SELECT | INSERT ^ OR REPLACE … SELECT",
+        "only `starling shell` copies rows, into a table that exists: INSERT INTO t (a, b) SELECT \
+         a, b FROM u",
+    ),
+    (
         "^ ON CONFLICT | ^ ON DUPLICATE | INSERT ^ OR | INSERT ^ IGNORE | <start> ^ REPLACE | \
          <start> ^ MERGE",
         "a plain INSERT overwrites the row (in a siblings table, only with the context of a read): \
          to keep the row, add IF NOT EXISTS",
-    ),
-    (
-        "^ SELECT … <end> VALUES | ^ ( SELECT … <end> VALUES | INTO … ^ SELECT … <end> `(` | \
-         ^ AS SELECT",
-        "only `starling shell` copies rows, into a table that exists: INSERT INTO t (a, b) SELECT \
-         a, b FROM u",
     ),
     (
         "UPDATE … ^ ALLOW FILTERING | DELETE … ^ ALLOW FILTERING",

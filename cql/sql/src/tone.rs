@@ -164,6 +164,8 @@ mod tests {
             (Tone::Comment, "-- why"),
         ];
         assert_eq!(toned(text), expected);
+        let words = ["INSERT", "OR", "REPLACE", "INTO"].map(|word| (Tone::Keyword, word));
+        assert_eq!(toned("INSERT OR REPLACE INTO t"), words);
         assert_eq!(toned("k frozen<x>"), [(Tone::Type, "frozen")]);
         assert_eq!(
             toned("0xab true 'open"),

@@ -79,8 +79,8 @@ impl BulkRunner<'_> {
         let outcome = match bulk {
             Bulk::Delete(delete) => filtered::delete(self, &table, delete).await,
             Bulk::Update { update, copies } => filtered::update(self, &table, update, copies).await,
-            Bulk::Insert { table: name, columns, select } => {
-                insert::insert(self, &table, name, &columns, *select).await
+            Bulk::Insert { replaces, table: name, columns, select } => {
+                insert::insert(self, &table, name, &columns, *select, replaces).await
             }
         };
         match outcome {

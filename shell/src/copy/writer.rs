@@ -57,6 +57,9 @@ struct Siblings {
     changes: Changes,
     /// Whether live versions are replaced if they have other expiries.
     renews: bool,
+    /// Whether the node keeps the columns that the rows lack, with their expiries. It refuses the
+    /// write if the replaced versions differ in them.
+    leaves_unset: bool,
     /// Whether a unit that is abandoned fails as a whole. The import of the error file would
     /// otherwise take its written lines for other values.
     fails_whole: bool,
@@ -128,6 +131,7 @@ impl<'a> Writer<'a> {
                 width: all.len(),
                 changes: if replaces { Changes::Replace } else { Changes::Add },
                 renews,
+                leaves_unset: replaces && options.is_of_query,
                 fails_whole: !options.is_of_query,
             })
         } else {
@@ -318,7 +322,7 @@ impl<'a> Writer<'a> {
     }
 
     /// Returns the INSERT of a row, and the UPDATEs of the values that expire at other times.
-    /// A write with a context takes the columns that the row lacks from `kept`.
+    /// A write with a context takes the columns that the row lacks from `kept`, or leaves them unset.
     fn requests(
         &self,
         row: &Line,
@@ -347,7 +351,11 @@ impl<'a> Writer<'a> {
         let mut insert = &self.insert;
         let is_unset =
             |at: usize| self.columns.get(at).is_none_or(|(place, _)| row.unset.contains(place));
+        let mut left_unset = 0..0;
         if let Some((siblings, context)) = self.siblings.as_ref().zip(context) {
+            if siblings.leaves_unset {
+                left_unset = self.columns.len()..siblings.width;
+            }
             values.resize(siblings.width, None);
             for (at, value) in kept.iter().enumerate().filter(|(at, _)| is_unset(*at)) {
                 values[at].clone_from(value);
@@ -357,11 +365,15 @@ impl<'a> Writer<'a> {
         }
         values.extend(expiry.map(Expiry::encode));
         // A new version of a siblings table has no values to keep.
-        let bound = if row.unset.is_empty() || self.siblings.is_some() {
+        let keeps_unset = self.siblings.is_none();
+        let is_bound = |at: usize| {
+            let is_lacking = keeps_unset && at < self.columns.len() && is_unset(at);
+            !is_lacking && !left_unset.contains(&at)
+        };
+        let bound = if row.unset.is_empty() && left_unset.is_empty() {
             insert.bind_raw(values)
         } else {
-            let values = values.into_iter().enumerate();
-            insert.bind_sparse(values.filter(|(at, _)| *at >= self.columns.len() || !is_unset(*at)))
+            insert.bind_sparse(values.into_iter().enumerate().filter(|(at, _)| is_bound(*at)))
         };
         requests.insert(0, bound.map_err(|error| unsent(&error))?);
         if self.siblings.is_some() {

@@ -79,7 +79,7 @@ pub(super) fn wanted(line: &[Token<'_>], in_batch: bool) -> Vec<Wanted> {
     } else if is("SELECT") {
         select(line)
     } else if is("INSERT") {
-        insert(line)
+        insert(line, in_batch)
     } else if is("UPDATE") {
         update(line)
     } else if is("DELETE") {
@@ -278,13 +278,24 @@ fn returning(rest: &[Token<'_>]) -> Vec<Wanted> {
     if begins_item(rest) { vec![Columns, Sign("*"), Functions] } else { Vec::new() }
 }
 
-fn insert(line: &[Token<'_>]) -> Vec<Wanted> {
+/// A batch cannot have `INSERT … SELECT`, and only that statement has `OR REPLACE`.
+fn insert(line: &[Token<'_>], in_batch: bool) -> Vec<Wanted> {
+    if let Some(query) = line.iter().position(|token| token.is("SELECT")) {
+        return select(&line[query..]);
+    }
+    let replaces = line.get(1).is_some_and(|token| token.is("OR"));
+    let values = (!replaces).then_some(Word("VALUES"));
+    let query = (!in_batch).then_some(Word("SELECT"));
     let (keyword, rest) = clause(line, &["INSERT", "INTO", "VALUES", "IF", "USING", "RETURNING"]);
     match keyword {
-        "INSERT" => words(&["INTO"]),
+        "INSERT" => match rest {
+            [] if !in_batch => words(&["INTO", "OR REPLACE INTO"]),
+            [_] if replaces => words(&["REPLACE INTO"]),
+            _ => words(&["INTO"]),
+        },
         "INTO" => match rest.iter().position(|token| *token == Token::Sign('(')) {
-            None => table(rest, vec![Sign("(")]),
-            Some(_) if depth(rest) == 0 => words(&["VALUES"]),
+            None => table(rest, [Sign("(")].into_iter().chain(query).collect()),
+            Some(_) if depth(rest) == 0 => values.into_iter().chain(query).collect(),
             Some(_) if begins_item(rest) => vec![Columns],
             Some(_) => Vec::new(),
         },

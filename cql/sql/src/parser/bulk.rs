@@ -17,8 +17,10 @@ pub enum Bulk {
         /// The assignments that read columns, as in `label = name`.
         copies: Vec<(Name, Selector)>,
     },
-    /// `INSERT INTO table [(column, …)] SELECT …`.
+    /// `INSERT [OR REPLACE] INTO table [(column, …)] SELECT …`.
     Insert {
+        /// Whether it has `OR REPLACE`.
+        replaces: bool,
         /// The table that is written.
         table: Qualified,
         /// Its columns, if the statement lists them.
@@ -42,9 +44,15 @@ impl Bulk {
 /// Parses a bulk statement. Returns `None` if the text is not meant as one.
 pub fn parse_bulk(text: &str) -> Option<Result<Bulk, SyntaxError>> {
     let mut parser = Parser::new(text).ok()?;
-    let parsed = if parser.takes_words(&["INSERT", "INTO"]) {
+    let parsed = if parser.takes_word("INSERT") {
+        let replaces = parser.takes_words(&["OR", "REPLACE"]);
         let (table, columns) = parser.insert_before_select().ok()?;
-        parser.select().map(Box::new).map(|select| Bulk::Insert { table, columns, select })
+        parser.select().map(Box::new).map(|select| Bulk::Insert {
+            replaces,
+            table,
+            columns,
+            select,
+        })
     } else if parser.takes_word("DELETE") && parser.ends_with_allow_filtering() {
         parser.bulk_delete()
     } else if parser.takes_word("UPDATE") && parser.ends_with_allow_filtering() {
@@ -58,6 +66,7 @@ pub fn parse_bulk(text: &str) -> Option<Result<Bulk, SyntaxError>> {
 
 impl Parser {
     fn insert_before_select(&mut self) -> Result<(Qualified, Vec<Name>), SyntaxError> {
+        self.expect_words(&["INTO"])?;
         let table = self.qualified("a table")?;
         let mut columns = Vec::new();
         if *self.peek() == Token::LParen {

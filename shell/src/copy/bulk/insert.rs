@@ -1,4 +1,4 @@
-//! `INSERT … SELECT`: feeds the rows of a query to the writer of `COPY FROM`.
+//! `INSERT [OR REPLACE] … SELECT`: feeds the rows of a query to the writer of `COPY FROM`.
 
 use std::collections::VecDeque;
 use std::mem;
@@ -35,6 +35,7 @@ pub(super) async fn insert(
     name: Qualified,
     names: &[Name],
     mut select: Select,
+    replaces: bool,
 ) -> Result<String, BulkError> {
     let given_lifetime = take_lifetime(runner.session, &mut select).await?;
     let source = runner.table(&select.table).await?;
@@ -59,7 +60,7 @@ pub(super) async fn insert(
     } else {
         Lifetime::TableDefault
     });
-    let options = options(lifetime)?;
+    let options = Options { replaces, ..options(lifetime)? };
     let mut static_conflicts = KeySet::default();
     if source.keeps_siblings() && scope == Some(Scope::Rows) {
         static_conflicts = find_static_conflicts(runner.session, &source, &select).await?;
@@ -75,7 +76,8 @@ pub(super) async fn insert(
     };
     let expiring = (lifetime == Lifetime::Kept).then_some(0..select.selections.len());
     let query = Query::new(runner.session, &source, select, scope, expiring);
-    let question = |rows: &str| format!("Copy {rows} into {}?", table.shown());
+    let replacing = if replaces { ", replacing its values" } else { "" };
+    let question = |rows: &str| format!("Copy {rows} into {}{replacing}?", table.shown());
     let total = runner.confirm(&query, |_| true, question).await?;
 
     let is_empty = !table.keeps_siblings() || lookup.is_empty(table, RETRIES).await?;
@@ -101,10 +103,13 @@ pub(super) async fn insert(
     let progress = Progress::new(total);
     let imported = write_units(&target, &mut feed, ledger, &copy.options, progress).await?;
     if imported.outcome.conflicts > 0 {
-        warn(&format!(
-            "INSERT left siblings in {}: the table had other values, or the source has siblings",
-            count_of_rows(imported.outcome.conflicts)
-        ));
+        let other = if replaces {
+            "another client wrote them"
+        } else {
+            "the table had other values, which INSERT OR REPLACE replaces"
+        };
+        let rows = count_of_rows(imported.outcome.conflicts);
+        warn(&format!("INSERT left siblings in {rows}: the source has siblings, or {other}"));
     }
     match imported.summary(table) {
         // COPY advises an import of the error file, which would lose expiries and colliding rows.

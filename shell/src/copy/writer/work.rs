@@ -14,6 +14,7 @@
 //!
 //! With REPLACE = true, the first write carries the context of the live versions, if one of them is
 //! not in the file. So does that of `INSERT … SELECT`, if the row is present with other expiries.
+//! `INSERT OR REPLACE` does so in both cases.
 
 use bytes::Bytes;
 use driver::{ExecuteError, Row};
@@ -168,7 +169,7 @@ impl<'a> Work<'a> {
     }
 
     /// Makes the next write replace the live versions, some of which equal the `outdated` rows but
-    /// have other expiries. If that would lose other values, those rows fail instead.
+    /// have other expiries. If that would lose other values without REPLACE, those rows fail.
     fn renew(
         &mut self,
         siblings: &Siblings,
@@ -178,8 +179,10 @@ impl<'a> Work<'a> {
     ) {
         let lacking = self.writer.columns.len()..siblings.width;
         let has_more = |version: &Row| lacking.clone().any(|at| version.raw(at).is_some());
-        if self.has_others || living.iter().any(has_more) {
-            let why = "the table has this row with another expiry and further values: delete it";
+        let loses_values = self.has_others || living.iter().any(has_more);
+        if loses_values && siblings.changes != Changes::Replace {
+            let why = "the table has this row with another expiry and further values: delete it, \
+                       or use INSERT OR REPLACE";
             self.missing.retain(|row| !outdated.contains(row));
             self.written.failed.extend(outdated.into_iter().map(|row| (row, why.to_owned())));
         } else {
