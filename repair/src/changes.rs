@@ -8,6 +8,7 @@
 
 mod page;
 mod position;
+pub mod replay;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};

@@ -5,6 +5,7 @@
 //! export   `starling backup` reads all parts through one node         a tar stream
 //! upload   or each node sends its new files to an object store        a repository
 //! parts    the restore tool reads all parts side by side              one merged row per key
+//! replay   with --until, it adds the logs of a later backup           up to a time
 //! restore  a target node has all replicas of each row merge it        in its stored form
 //! ```
 //!
@@ -53,6 +54,7 @@ mod logged_rows;
 mod manifest;
 mod part_writer;
 mod parts;
+mod replay;
 mod replication;
 mod restore;
 mod roles;
@@ -63,7 +65,8 @@ mod uploads;
 
 pub use error::BackupError;
 pub use manifest::PartError;
-pub use parts::{BackupPage, BackupParts, PartsError};
+pub use parts::{BackupPage, BackupParts, PartsError, PointInTime};
+pub use replay::{Replay, ReplayBackup, ReplayError, ReplayPart};
 pub use restore::{Restore, RestoreError, RestoreParts, RestorePlan};
 pub use selection::Selection;
 pub use take::{BackupServiceParts, Backups};

@@ -652,7 +652,7 @@ pub struct CdcConfig {
 
 impl Default for CdcConfig {
     fn default() -> Self {
-        Self { retention: Duration::from_hours(24), bytes_max: ByteSize::mib(4 << 10) }
+        Self { retention: Duration::from_hours(48), bytes_max: ByteSize::mib(4 << 10) }
     }
 }
 

@@ -364,6 +364,18 @@ planted_bugs! {
     LossesNotCounted = "losses_not_counted",
     /// A page of changes that ends early keeps the position of the whole page.
     SkipCutEvents = "skip_cut_events",
+    /// A restore to a time also replays the entries from before its older backup.
+    ReplayBeforeBase = "replay_before_base",
+    /// A restore to a time replays the entries that a leaving node has handed over.
+    ReplayHandedOver = "replay_handed_over",
+    /// A restore to a time leaves out the entries of hints and repairs.
+    SkipRepairs = "skip_repairs",
+    /// A restore to a time takes a trimmed log for a whole one.
+    HolesNotChecked = "holes_not_checked",
+    /// A restore to a time does not miss the logs of stores that have ended.
+    EndedNotCounted = "ended_not_counted",
+    /// A restore to a time trusts a store that did not know of the log in the older backup.
+    LogNotConfirmed = "log_not_confirmed",
     /// The descent in a piece's Merkle tree skips the last child that differs.
     SkipSubtree = "skip_subtree",
     /// A replica counts as having a write that its relay has not delivered.

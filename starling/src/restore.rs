@@ -4,10 +4,10 @@ use std::path::Path;
 
 use schema::access::ADMIN;
 use schema::{ColumnIds, Table};
-use server::backup::{BackupParts, PartsError};
+use server::backup::{BackupParts, PartsError, PointInTime};
 use server::peer::RowList;
 use shell::Exit;
-use tools::{RestoreArgs, StoredPiece, StoredRows, UnreadableBackup};
+use tools::{ReplayOrder, RestoreArgs, StoredPiece, StoredRows, UnreadableBackup};
 
 /// Adapts the parts of a backup to [`StoredRows`].
 struct Backup(BackupParts);
@@ -32,9 +32,31 @@ impl Backup {
         let keyspaces = self.0.metadata().schema.keyspaces.values();
         keyspaces.flat_map(|keyspace| keyspace.tables.values())
     }
+
+    fn table(&self, (keyspace, name): &(String, String)) -> Result<&Table, UnreadableBackup> {
+        let table = self.tables().find(|table| table.keyspace == *keyspace && table.name == *name);
+        table.ok_or_else(|| UnreadableBackup {
+            why: format!("the backup has no table {keyspace}.{name}"),
+            damaged_part: None,
+        })
+    }
 }
 
 impl StoredRows for Backup {
+    fn replay(
+        &mut self,
+        order: &ReplayOrder<'_>,
+        report: &mut dyn FnMut(u64),
+    ) -> Result<Vec<String>, UnreadableBackup> {
+        let &ReplayOrder { until_us, accepts_missing, folder, .. } = order;
+        let later =
+            BackupParts::open_with(order.later, order.left_out, accepts_missing, order.fetch);
+        let later = &later.map_err(|error| unreadable(&error))?;
+        let table = &self.table(order.table)?.clone();
+        let point = PointInTime { table, until_us, later, accepts_missing, folder };
+        self.0.replay(&point, report).map_err(|error| unreadable(&error))
+    }
+
     fn name(&self) -> String {
         self.0.name()
     }
@@ -71,17 +93,12 @@ impl StoredRows for Backup {
 
     fn piece(
         &self,
-        (keyspace, name): &(String, String),
+        table: &(String, String),
         from: Option<&[u8]>,
         new_ids: Option<&ColumnIds>,
         lives_on: bool,
     ) -> Result<StoredPiece, UnreadableBackup> {
-        let is_it = |table: &&Table| table.keyspace == *keyspace && table.name == *name;
-        let table = self.tables().find(is_it);
-        let table = table.ok_or_else(|| UnreadableBackup {
-            why: format!("the backup has no table {keyspace}.{name}"),
-            damaged_part: None,
-        })?;
+        let table = self.table(table)?;
         let piece = match self.0.page(table, from, new_ids, lives_on) {
             Err(error @ PartsError::TableApart { .. }) => {
                 return Ok(StoredPiece::refused(error.to_string()));

@@ -42,7 +42,7 @@ pub use hints::{HintsArgs, hints};
 pub use members::{LeaveArgs, RemoveArgs, StayArgs, leave, remove, stay};
 pub use repair::{RepairArgs, repair};
 pub use restore::{
-    FetchTable, OpenBackup, RestoreArgs, StoredPiece, StoredRows, UnreadableBackup,
+    FetchTable, OpenBackup, ReplayOrder, RestoreArgs, StoredPiece, StoredRows, UnreadableBackup,
     remove_abandoned_restores, restore,
 };
 pub use ring::{RingArgs, ring};

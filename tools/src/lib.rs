@@ -12,9 +12,9 @@ mod secret;
 
 pub use admin::{
     BackupArgs, CancelArgs, FetchTable, HintsArgs, LeaveArgs, OpenBackup, RemoveArgs, RepairArgs,
-    RestoreArgs, RingArgs, SecureArgs, SeedArgs, StatusArgs, StayArgs, StoredPiece, StoredRows,
-    UnreadableBackup, ViewArgs, backup, cancel, hints, leave, remove, remove_abandoned_restores,
-    repair, restore, ring, secure, seed, status, stay, view,
+    ReplayOrder, RestoreArgs, RingArgs, SecureArgs, SeedArgs, StatusArgs, StayArgs, StoredPiece,
+    StoredRows, UnreadableBackup, ViewArgs, backup, cancel, hints, leave, remove,
+    remove_abandoned_restores, repair, restore, ring, secure, seed, status, stay, view,
 };
 pub use admin::{SessionsArgs, sessions};
 pub use bench::{BenchArgs, bench};

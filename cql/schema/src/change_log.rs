@@ -91,6 +91,14 @@ impl LostEntries {
     }
 }
 
+impl ChangeLog {
+    /// The fewest logs that have a write which was acknowledged since a metadata epoch.
+    pub fn fewest_copies_since(&self, epoch: u64) -> u16 {
+        let (changed, lowest) = self.earlier_copies;
+        if epoch < changed { lowest } else { self.copies }
+    }
+}
+
 impl ChangeLogs {
     /// Whether no table is logged.
     #[inline]
@@ -121,9 +129,14 @@ impl ChangeLogs {
         };
         let missed = self.ended.iter().filter(is_missed).map(|it| &it.store);
         let missed: BTreeSet<_> = missed.chain(&position.guessed).collect();
-        let (changed, lowest) = log.earlier_copies;
-        let copies = if position.epoch < changed { lowest } else { log.copies };
+        let copies = log.fewest_copies_since(position.epoch);
         position.epoch < self.forgotten_epoch || missed.len() >= usize::from(copies)
+    }
+
+    /// The stores that have ended after a metadata epoch, or `None` if some are no longer listed.
+    pub fn ended_since(&self, epoch: u64) -> Option<BTreeSet<StoreId>> {
+        let ended = self.ended.iter().filter(|ended| ended.epoch > epoch);
+        (epoch >= self.forgotten_epoch).then(|| ended.map(|ended| ended.store).collect())
     }
 
     /// The metadata epoch of the last change that [`Self::may_have_lost`] depends on.

@@ -12,6 +12,8 @@
 //!
 //! Invariant: unreadable data is an error that names the part, never a missing row.
 
+mod until;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -25,10 +27,14 @@ use repair::version::{Actor, Siblings, rename_legacy_serial};
 use repair::{is_sound, renumber};
 use schema::{ClusterMetadata, ColumnIds, Conflict, KeyRange, Table};
 
+use self::until::ReplayedRows;
 use super::logged_rows::LoggedRows;
 use super::manifest::{Manifest, PartError, ROWS, parts_in};
+use super::replay::ReplayError;
 use crate::store::engine::{EngineError, Family};
 use crate::store::rocks::{CheckpointReader, FetchTable};
+
+pub use until::PointInTime;
 
 /// The bounds of the bytes that are read from each part at a time. A page becomes a file on each of
 /// its replicas, so the pages of a large table are large.
@@ -94,6 +100,8 @@ pub enum PartsError {
     BatchLog { part: PathBuf, why: String },
     #[error("{} has a damaged row in {table}", part.display())]
     Row { part: PathBuf, table: String },
+    #[error(transparent)]
+    Replay(#[from] ReplayError),
 }
 
 impl PartsError {
@@ -126,6 +134,7 @@ impl PartsError {
 pub struct BackupParts {
     opened: Vec<Part>,
     logged: LoggedRows,
+    replayed: Option<ReplayedRows>,
     metadata: ClusterMetadata,
 }
 
@@ -209,7 +218,7 @@ impl BackupParts {
                 added => added?,
             }
         }
-        Ok(Self { opened: parts, logged, metadata })
+        Ok(Self { opened: parts, logged, replayed: None, metadata })
     }
 
     /// The cluster metadata at the time of the backup.
@@ -243,6 +252,7 @@ impl BackupParts {
         // A restore must start over if it began without some of the batches.
         let batches = self.logged.batch_count();
         parts.extend((batches > 0).then(|| batches.to_string()));
+        parts.extend(self.replayed.as_ref().map(|replayed| replayed.name.clone()));
         blake3::hash(parts.join(" ").as_bytes()).to_string()
     }
 
@@ -274,8 +284,11 @@ impl BackupParts {
             let failed = |source| PartsError::Store { part: part.folder.clone(), source };
             pages.push((at, page.map_err(failed)?));
         }
-        // Logged rows were verified when the parts were opened, so no error names their index.
+        // Logged and replayed rows were verified when they were read, so no error has their index.
         pages.push((0, self.logged.page(&range, page_bytes)));
+        if let Some(replayed) = &self.replayed {
+            pages.push((0, replayed.page(&range, page_bytes)?));
+        }
         // The copies of each key, each with the index of its part.
         let mut copies: BTreeMap<Bytes, Vec<(usize, Bytes)>> = BTreeMap::new();
         let mut horizon: Option<Bytes> = None;

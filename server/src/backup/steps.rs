@@ -210,6 +210,9 @@ impl Participant {
         }
         let mut part =
             PartWriter::new(order, folder, &self.cluster, self.clock.wall_us(), self.gc_age)?;
+        // A write that predates a new change log must be in the checkpoint. A full queue is no
+        // reason to fail the backup, and a failed store fails the checkpoint.
+        let _ = self.replica.wait_for_commits().await;
         let replica = Arc::clone(&self.replica);
         write(guard, move || part.checkpoint(&replica).map(|()| part)).await
     }

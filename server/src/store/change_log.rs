@@ -14,6 +14,8 @@
 //! Invariant: an entry is in the same batch as its row. [`LocalLogs::last`] covers only synced
 //! entries, because a crash may give the numbers of the others out again.
 
+mod copied;
+
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
@@ -25,6 +27,9 @@ use schema::{KeyRange, LogId, Order, Snapshot, TableId};
 use super::engine::{Batch, Engine, EngineError, Family};
 use crate::clock::Clock;
 use crate::cluster::Cluster;
+
+pub use copied::Checkpoint;
+pub(crate) use copied::CopiedLog;
 
 const VERSION: u8 = 1;
 const HEAD_PREFIX: &[u8] = b"changes/";

@@ -64,6 +64,7 @@ use crate::durations::Durations;
 use crate::faults::Faults;
 use crate::memory::MemoryUse;
 use chains::Chains;
+pub(crate) use checkpoint::RowSorter;
 pub use checkpoint::{CheckpointPage, CheckpointReader, FetchTable};
 use full_start::StartRecords;
 use open::ReplayMode;

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! unpack    tar archives go into a temporary directory, and so do the files of an object store
+//! replay    with --until, the changes in a later backup are merged in that directory
 //! targets   refuse tables that have other rows, unless --merge accepts the conflicts
 //! check     read all rows before sending any, so that a corrupt backup changes nothing
 //! tables    the node creates missing tables and rejects incompatible ones
@@ -23,6 +24,7 @@ mod roles;
 mod scratch;
 mod selection;
 mod transfer;
+mod until;
 
 use std::fs::{self, File};
 use std::io::{self, IsTerminal as _};
@@ -36,11 +38,12 @@ use shell::common::file_name::with_suffix;
 use shell::common::screen::{data, note};
 
 use self::selection::SelectionArgs;
+use self::until::Changes;
 use super::http::AdminError;
 use super::repository::KeyArgs;
 use super::{AdminArgs, ended, warn};
 
-pub use reader::{FetchTable, OpenBackup, StoredPiece, StoredRows, UnreadableBackup};
+pub use reader::{FetchTable, OpenBackup, ReplayOrder, StoredPiece, StoredRows, UnreadableBackup};
 pub use scratch::remove_abandoned_restores;
 
 /// The name of standard input on the command line.
@@ -66,13 +69,14 @@ pub struct RestoreArgs {
     #[arg(conflicts_with_all = ["sources", "from", "key_file", "until", "changes", "roles"])]
     #[allow(clippy::option_option, reason = "clap's type for an option with an optional value")]
     dropped: Option<Option<u64>>,
-    /// Restore tables with `cdc = true` as they were at TIME, such as 2027-01-05T14:04:00Z. This
-    /// needs --into, and a backup on each side of TIME: --from finds both, or use --changes.
-    #[arg(long, value_name = "TIME", value_parser = time_us, requires = "into")]
+    /// Restore a table with `cdc = true` as it was at TIME, such as 2027-01-05T14:04:00Z. This
+    /// needs --table, --into, and a backup on each side of TIME. --from finds both backups.
+    #[arg(long, value_name = "TIME", value_parser = time_us, requires_all = ["table", "into"])]
+    #[arg(conflicts_with = "roles")]
     until: Option<i64>,
     /// With --until, read the change logs from this backup, which was taken after TIME. Repeat the
-    /// option if it consists of several archives or directories.
-    #[arg(long, value_name = "FILE", requires = "until", conflicts_with = "from")]
+    /// option if it consists of several archives or directories. With --from, it is a name.
+    #[arg(long, value_name = "BACKUP", requires = "until")]
     changes: Vec<PathBuf>,
     #[command(flatten)]
     key: KeyArgs,
@@ -148,7 +152,10 @@ pub fn restore(args: &RestoreArgs, open: OpenBackup) -> Exit {
         args.with_scratch(move |args, scratch| args.restore_remote(&url, scratch, open))
     } else if args.key.key_file.is_some() || args.sources.iter().any(|source| is_url(source)) {
         Err(RestoreError::Usage("name the object store of the backup with --from URL".to_owned()))
-    } else if args.sources.iter().any(|source| is_archive(source)) {
+    } else if args.until.is_some() && args.changes.is_empty() {
+        let why = "--until needs the change logs in a later backup: name that with --changes";
+        Err(RestoreError::Usage(why.to_owned()))
+    } else if args.until.is_some() || args.sources.iter().any(|source| is_archive(source)) {
         args.with_scratch(move |args, scratch| args.unpack_and_restore(scratch, open))
     } else {
         args.restore_source(&Source::local(&args.sources), open)
@@ -232,14 +239,17 @@ impl RestoreArgs {
     }
 
     fn unpack_and_restore(&self, scratch: &Path, open: OpenBackup) -> Result<String, RestoreError> {
-        let mut source = Source::local(&self.sources);
-        for (at, archive) in self.sources.iter().enumerate().filter(|(_, it)| is_archive(it)) {
+        let all = [&self.sources[..], &self.changes].concat();
+        let mut source = Source::local(&all);
+        for (at, archive) in all.iter().enumerate().filter(|(_, it)| is_archive(it)) {
             let folder = scratch.join(format!("{at}.parts"));
             let failed = |error| RestoreError::Backup(format!("{}: {error}", name_of(archive)));
             unpack(archive, &folder).map_err(failed)?;
             source.names.push((folder.clone(), name_of(archive)));
             source.folders[at] = folder;
         }
+        let folders = source.folders.split_off(self.sources.len());
+        source.changes = self.until.map(|_| Changes { folders, scratch: scratch.to_owned() });
         self.restore_source(&source, open)
     }
 
@@ -249,7 +259,10 @@ impl RestoreArgs {
         loop {
             let fetch = source.fetch.as_ref();
             let backup = open(&source.folders, &left_out, self.accept_missing, fetch);
-            let restored = backup.map_err(Into::into).and_then(|it| self.run(&*it, source));
+            let restored = backup.map_err(Into::into).and_then(|mut backup| {
+                self.replay(&mut *backup, source, &left_out)?;
+                self.run(&*backup, source)
+            });
             let Err(RestoreError::Unreadable(error)) = restored else { return restored };
             let why = source.renamed(error.why);
             let Some(part) = error.damaged_part else { return Err(RestoreError::Backup(why)) };
@@ -284,11 +297,13 @@ struct Source {
     fetch: Option<FetchTable>,
     /// The URL of the object store and the name of the backup, if it is in one.
     remote: Option<(String, String)>,
+    changes: Option<Changes>,
 }
 
 impl Source {
     fn local(folders: &[PathBuf]) -> Self {
-        Self { folders: folders.to_vec(), names: Vec::new(), fetch: None, remote: None }
+        let folders = folders.to_vec();
+        Self { folders, names: Vec::new(), fetch: None, remote: None, changes: None }
     }
 
     /// Returns the first directory, if it is writable and outlasts the command.

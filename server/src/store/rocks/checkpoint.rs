@@ -6,6 +6,7 @@
 
 mod checksums;
 mod fetched;
+mod sorter;
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -25,6 +26,7 @@ use crate::store::engine::{Engine as _, EngineError, Family};
 use crate::store::identity;
 
 pub use fetched::FetchTable;
+pub(crate) use sorter::RowSorter;
 
 /// The block cache for reading a checkpoint. It is small because each row is read once.
 const CACHE_BYTES: usize = 8 << 20;
@@ -106,12 +108,13 @@ impl CheckpointReader {
     }
 
     /// Returns the file names of a checkpoint's `SSTables` that a restore does not read: those of
-    /// hints, index entries, change logs and the anti-entropy journal.
+    /// hints, index entries and the anti-entropy journal.
     ///
     /// # Errors
     /// [`EngineError::Corrupt`] if the checkpoint cannot be opened.
     pub fn unread_tables(folder: &Path) -> Result<BTreeSet<String>, EngineError> {
-        let read = [Family::Rows, Family::Register, Family::Local].map(Family::name);
+        let read =
+            [Family::Rows, Family::Register, Family::Local, Family::Changes].map(Family::name);
         let mut tables = tables_of(&open_incomplete(folder)?)?;
         tables.retain(|_, file| !read.contains(&file.column_family_name.as_str()));
         Ok(tables.into_keys().collect())
@@ -135,7 +138,7 @@ impl CheckpointReader {
     }
 
     /// Returns about `bytes_max` bytes of rows from the start of a range, and at least one row
-    /// unless the range is empty. The family must be a required one.
+    /// unless the range is empty. The family must be a required one, or [`Family::Changes`].
     ///
     /// # Errors
     /// [`EngineError::Corrupt`] if a block is corrupt.
@@ -147,9 +150,9 @@ impl CheckpointReader {
     ) -> Result<CheckpointPage, EngineError> {
         let opened = &mut *self.0.lock();
         if let Some(tables) = opened.tables.as_mut()
-            && family == Family::Rows
+            && matches!(family, Family::Rows | Family::Changes)
         {
-            tables.move_to(&mut opened.db, range.start())?;
+            tables.move_to(&mut opened.db, family, range.start())?;
         }
         opened.read(|db| read_page(db, family, range, bytes_max))
     }

@@ -39,6 +39,10 @@ impl RestoreArgs {
         targets: &RestoreTargets,
         noted: Option<&Progress>,
     ) -> Result<(), RestoreError> {
+        if self.until.is_some() && targets.tables.iter().any(|to| to.lives_on) {
+            let why = "--until cannot set a table back in place: name another table with --into";
+            return Err(RestoreError::Usage(why.to_owned()));
+        }
         let mut names: Vec<_> = contested(targets, noted).map(|to| to.into.as_str()).collect();
         if self.merge || names.is_empty() {
             return Ok(());

@@ -27,8 +27,39 @@ pub struct UnreadableBackup {
     pub damaged_part: Option<PathBuf>,
 }
 
+/// Which changes [`StoredRows::replay`] adds.
+pub struct ReplayOrder<'a> {
+    /// The keyspace and the name of the table.
+    pub table: &'a (String, String),
+    /// The time, in microseconds since the Unix epoch.
+    pub until_us: i64,
+    /// The directories of the backup with the change logs. It is opened as by [`OpenBackup`].
+    pub later: &'a [PathBuf],
+    /// The damaged parts.
+    pub left_out: &'a [PathBuf],
+    /// Whether parts and logs may be missing.
+    pub accepts_missing: bool,
+    /// Fetches the SSTables, if the backup is in an object store.
+    pub fetch: Option<&'a FetchTable>,
+    /// A new temporary directory, which the caller removes.
+    pub folder: &'a Path,
+}
+
 /// A reader for the contents of a backup.
 pub trait StoredRows {
+    /// Adds the changes of one table up to a time, and reports the number of entries so far.
+    /// Returns warnings.
+    ///
+    /// # Errors
+    /// [`UnreadableBackup`] if the backups cannot give the table as it was at that time.
+    fn replay(
+        &mut self,
+        _order: &ReplayOrder<'_>,
+        _report: &mut dyn FnMut(u64),
+    ) -> Result<Vec<String>, UnreadableBackup> {
+        Err(UnreadableBackup { why: "--until needs a backup".to_owned(), damaged_part: None })
+    }
+
     /// A unique name for the backup.
     fn name(&self) -> String;
 

@@ -14,6 +14,7 @@ use uuid::Uuid;
 use super::super::repository::protect;
 use super::super::warn;
 use super::progress::Progress;
+use super::until::Changes;
 use super::{FetchTable, OpenBackup, RestoreArgs, RestoreError, Source};
 
 /// The node and the object of each SSTable, by its local path.
@@ -27,18 +28,54 @@ impl RestoreArgs {
         open: OpenBackup,
     ) -> Result<String, RestoreError> {
         let location = url.parse::<Location>().map_err(|it| RestoreError::Usage(it.to_string()))?;
-        if self.sources.len() > 1 {
+        if self.sources.len() > 1 || self.changes.len() > 1 {
             return Err(RestoreError::Usage("--from takes the name of one backup".to_owned()));
         }
         let url = location.to_string();
         let repository = self.key.connect(location)?;
-        let backup = self.choose(&repository, &url)?;
-        let _lock = protect(&repository, &backup.name)?;
+        let (backup, later) = match self.until {
+            Some(until_us) => {
+                let (older, later) = self.choose_around(&repository, until_us)?;
+                (older, Some(later))
+            }
+            None => (self.choose(&repository, &url)?, None),
+        };
+        let mut locks = vec![protect(&repository, &backup.name)?];
         note(&format!("reading backup {}", backup.name));
-        let (mut folders, mut tables) = (Vec::new(), Tables::new());
+        let mut tables = Tables::new();
+        let folders = self.lay_out_parts(&repository, &backup, scratch, &mut tables)?;
+        let mut names = vec![(scratch.to_owned(), url.clone())];
+        let mut changes = None;
+        if let Some(later) = later {
+            locks.push(protect(&repository, &later.name)?);
+            note(&format!("reading the change logs of backup {}", later.name));
+            let home = scratch.join("later");
+            let folders = self.lay_out_parts(&repository, &later, &home, &mut tables)?;
+            names.insert(0, (home, format!("{url}/{}", later.name)));
+            changes = Some(Changes { folders, scratch: scratch.to_owned() });
+        }
+        let source = Source {
+            folders,
+            names,
+            fetch: Some(fetcher(repository, tables)),
+            remote: Some((url, backup.name)),
+            changes,
+        };
+        self.restore_source(&source, open)
+    }
+
+    /// Lays the parts of a backup out in `home`, and returns their directories.
+    fn lay_out_parts(
+        &self,
+        repository: &Repository,
+        backup: &Backup,
+        home: &Path,
+        tables: &mut Tables,
+    ) -> Result<Vec<PathBuf>, RestoreError> {
+        let mut folders = Vec::new();
         for part in &backup.parts {
-            let folder = scratch.join(format!("node-{}", part.host));
-            match lay_out(&repository, part, &folder, &mut tables) {
+            let folder = home.join(format!("node-{}", part.host));
+            match lay_out(repository, part, &folder, tables) {
                 Ok(()) => folders.push(folder),
                 Err(error) if error.is_damage() => {
                     self.leave_out(&format!("the part of {}: {error}", part.node))?;
@@ -46,13 +83,7 @@ impl RestoreArgs {
                 Err(error) => return Err(error.into()),
             }
         }
-        let source = Source {
-            folders,
-            names: vec![(scratch.to_owned(), url.clone())],
-            fetch: Some(fetcher(repository, tables)),
-            remote: Some((url, backup.name)),
-        };
-        self.restore_source(&source, open)
+        Ok(folders)
     }
 
     /// Returns the named backup, that of an interrupted restore into the same tables, or the newest.
@@ -108,7 +139,7 @@ fn lay_out(
 
 fn fetcher(repository: Repository, tables: Tables) -> FetchTable {
     Arc::new(move |path| {
-        let lacking = || io::Error::new(ErrorKind::InvalidData, "the part lacks an SSTable");
+        let lacking = || io::Error::new(ErrorKind::InvalidData, "an SSTable was not uploaded");
         let (host, object) = tables.get(path).ok_or_else(lacking)?;
         repository.download(*host, object, path).map_err(|error| {
             let kind = if error.is_damage() { ErrorKind::InvalidData } else { ErrorKind::Other };

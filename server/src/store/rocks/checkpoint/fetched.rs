@@ -30,8 +30,8 @@ pub(super) struct FetchedTables {
     /// By file name.
     absent: BTreeMap<String, LiveFile>,
     present: BTreeMap<String, LiveFile>,
-    /// The start of the last scan of rows.
-    position: Vec<u8>,
+    /// The start of the last scan in each family.
+    positions: BTreeMap<Family, Vec<u8>>,
 }
 
 /// Opens a checkpoint, whichever of its `SSTables` are present.
@@ -50,7 +50,7 @@ impl FetchedTables {
     pub(super) fn new(db: &DB, folder: &Path, fetch: FetchTable) -> Result<Self, EngineError> {
         let folder = folder.to_owned();
         let absent = tables_of(db)?;
-        Ok(Self { folder, fetch, absent, present: BTreeMap::new(), position: Vec::new() })
+        Ok(Self { folder, fetch, absent, present: BTreeMap::new(), positions: BTreeMap::new() })
     }
 
     /// Fetches the absent file that an error names. Returns the error if it has another cause.
@@ -68,16 +68,19 @@ impl FetchedTables {
         })
     }
 
-    /// Prepares a scan of rows from `start`, and removes the files that it does not need.
-    pub(super) fn move_to(&mut self, db: &mut DB, start: &[u8]) -> Result<(), EngineError> {
-        let goes_back = *start < *self.position;
-        start.clone_into(&mut self.position);
+    /// Prepares a scan from `start`, and removes the files that it does not need.
+    pub(super) fn move_to(
+        &mut self,
+        db: &mut DB,
+        family: Family,
+        start: &[u8],
+    ) -> Result<(), EngineError> {
+        let earlier = self.positions.insert(family, start.to_vec());
+        let goes_back = earlier.is_some_and(|earlier| *start < *earlier);
         // Every iterator opens all files of level 0.
         let is_obsolete = |file: &LiveFile| {
             let is_behind = file.end_key.as_deref().is_some_and(|end| end < start);
-            file.column_family_name == Family::Rows.name()
-                && file.level > 0
-                && (goes_back || is_behind)
+            file.column_family_name == family.name() && file.level > 0 && (goes_back || is_behind)
         };
         for (name, file) in self.present.extract_if(.., |_, file| is_obsolete(file)) {
             let path = self.folder.join(&name);
