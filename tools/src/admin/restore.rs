@@ -16,6 +16,7 @@
 //! [`StoredRows`].
 
 mod archive;
+mod dropped;
 mod occupied;
 mod progress;
 mod reader;
@@ -148,7 +149,9 @@ pub fn restore(args: &RestoreArgs, open: OpenBackup) -> Exit {
     // RocksDB keeps up to 64 files of each part open. If this fails, an error names the limit.
     let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
     let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
-    let restored = if let Some(url) = args.from.clone() {
+    let restored = if let Some(number) = args.dropped {
+        args.restore_dropped(number)
+    } else if let Some(url) = args.from.clone() {
         args.with_scratch(move |args, scratch| args.restore_remote(&url, scratch, open))
     } else if args.key.key_file.is_some() || args.sources.iter().any(|source| is_url(source)) {
         Err(RestoreError::Usage("name the object store of the backup with --from URL".to_owned()))

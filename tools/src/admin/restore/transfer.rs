@@ -18,7 +18,7 @@ use super::selection::Selection;
 use super::{RestoreArgs, RestoreError, Source, StoredPiece, StoredRows};
 
 /// How long a node may be unreachable or busy before the command gives up.
-const PATIENCE: Duration = Duration::from_mins(1);
+pub(super) const PATIENCE: Duration = Duration::from_mins(1);
 
 /// The header that tells the node that this program obeys [`RestoreTarget::columns`].
 const RENUMBERS: (&str, &str) = ("starling-renumbers-columns", "1");
