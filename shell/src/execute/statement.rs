@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use driver::{Answer, Coordinator, ExecuteError, Request, Row, ServerErrorKind};
-use sql::{BatchStatement, DropTable, Literal, Qualified, Statement};
+use sql::{BatchStatement, Literal, Qualified, Statement};
 use types::Value;
 
 use super::paging::Reader;
@@ -48,6 +48,8 @@ pub(super) struct Done {
     traces: Vec<String>,
     /// Whether the condition of a write was false.
     pub(super) is_unapplied: bool,
+    /// How to undo the statement.
+    advice: Option<String>,
 }
 
 impl Done {
@@ -86,6 +88,9 @@ impl Shell {
         let done = self.dispatch(text, showing).await;
         let done = done.map_err(|error| error.within(text))?;
         self.foot(&done, begun.elapsed())?;
+        if let Some(advice) = &done.advice {
+            note(advice);
+        }
         for trace in &done.traces {
             self.tell_trace(trace).await?;
         }
@@ -138,11 +143,7 @@ impl Shell {
                     None => self.write_rows(write, &table, text).await,
                 }
             }
-            _ => {
-                let sent = self.send(text.into()).await;
-                self.follow(&statement, sent.is_ok());
-                sent
-            }
+            _ => self.send_other(text, &statement).await,
         }
     }
 
@@ -203,26 +204,27 @@ impl Shell {
         sent
     }
 
-    /// Clears cached data that a schema change invalidates.
-    fn follow(&mut self, statement: &Statement, is_done: bool) {
+    /// Sends a statement that needs no context, and clears the cached data that it invalidates.
+    async fn send_other(&mut self, text: &str, statement: &Statement) -> Result<Done, ShellError> {
+        let target = self.drop_target(statement);
+        let before = match &target {
+            Some(target) => self.kept(target).await,
+            None => None,
+        };
+        let sent = self.send(text.into()).await;
         let is_data = table_of(statement).is_some()
             || matches!(statement, Statement::Use(_) | Statement::Batch(_));
         if !is_data {
             self.catalog.clear();
         }
-        let (keyspace, table) = match statement {
-            Statement::DropKeyspace(drop) if is_done => (Some(&drop.keyspace), None),
-            Statement::DropTable(DropTable { table, .. }) | Statement::Truncate(table)
-                if is_done =>
-            {
-                (table.keyspace.as_ref(), Some(&table.name.text))
+        let mut done = sent?;
+        if let Some(target) = &target {
+            self.contexts.forget_tables(|name| target.contains(&name.keyspace, &name.table));
+            if let Some(before) = &before {
+                done.advice = self.undo_advice(target, before).await;
             }
-            _ => return,
-        };
-        let keyspace = keyspace.map(|it| it.text.clone()).or_else(|| self.session.keyspace());
-        self.contexts.forget_tables(|it| {
-            keyspace.as_ref() == Some(&it.keyspace) && table.is_none_or(|name| *name == it.table)
-        });
+        }
+        Ok(done)
     }
 
     /// Sends a statement unchanged and prints the result.
