@@ -79,6 +79,8 @@ pub(crate) enum Command {
     Exit,
     /// Copy a table into a file, or a file into a table.
     Copy(Box<CopyCommand>),
+    /// Put back the rows that a bulk statement has saved in this file.
+    Undo(PathBuf),
 }
 
 /// What a name pattern searches for.
@@ -199,6 +201,8 @@ impl Command {
             "PAGING" => paging(rest),
             "DESCRIBE" | "DESC" => Ok(Self::Describe(text.to_owned())),
             "SOURCE" | "\\I" => source(arguments),
+            "UNDO" if let [file] = arguments => Ok(Self::Undo(path(file))),
+            "UNDO" => form("UNDO 'file', as a filtered UPDATE or DELETE prints it"),
             "CAPTURE" => capture(rest, arguments).map(Self::Capture),
             "\\D" => find(SearchTarget::Definitions, arguments),
             "\\DT" => find(SearchTarget::Tables, arguments),

@@ -64,7 +64,7 @@ use std::fmt::Write as _;
 use driver::{ConflictMode, Session};
 use sql::Qualified;
 
-pub(crate) use bulk::{BulkError, BulkRunner};
+pub(crate) use bulk::{BulkError, BulkRunner, UndoFile, UndoLog, remove_old_undo_files};
 pub(crate) use error::CopyError;
 pub(crate) use form::{CopyCommand, FormError, is_copy};
 pub(crate) use jsonl::json_value;

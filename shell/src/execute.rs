@@ -4,9 +4,11 @@
 //! commands that query the server.
 
 mod batch;
+mod bulk;
 mod conflicts;
 mod connect;
 mod describe;
+mod dropped;
 mod error;
 mod first_read;
 mod node;
@@ -24,25 +26,23 @@ mod waiting;
 mod watch;
 mod write;
 
-use std::cell::RefCell;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use driver::{Coordinator, ExecuteError, Session};
-use sql::{Bulk, Names, Qualified, SyntaxError};
+use sql::{Names, Qualified};
 use types::Consistency;
 
-use crate::caret::caret;
 use crate::catalog::{Catalog, column_names};
-use crate::causal::{Contexts, RowName, TableName};
+use crate::causal::{Contexts, TableName};
 use crate::command::Command;
 use crate::common::access::Access;
 use crate::common::host::CQL_PORT;
 use crate::common::print::{Expand, Format};
 use crate::common::screen::{Output, Screen, data};
-use crate::copy::{BulkRunner, Copier, CopyCommand};
+use crate::copy::{Copier, CopyCommand};
 use crate::help::help;
 use crate::playground::control::Playground;
 
@@ -68,6 +68,8 @@ pub(crate) struct Shell {
     is_causal: bool,
     /// Whether the current statement was typed at a prompt.
     is_typed: bool,
+    /// Where typed bulk statements save their old rows.
+    undo_directory: Option<PathBuf>,
     is_traced: bool,
     expand: Expand,
     paging: PageSize,
@@ -156,6 +158,7 @@ impl Shell {
             output: Output::new(if options.has_colours { screen } else { screen.plain() }),
             is_causal: true,
             is_typed: false,
+            undo_directory: None,
             is_traced: false,
             expand: Expand::Auto,
             paging: PageSize::UNASKED,
@@ -267,6 +270,7 @@ impl Shell {
             Command::Edit => return Ok(Next::Edit),
             Command::Exit => return Ok(Next::Leave),
             Command::Copy(copy) => self.copy(&copy).await?,
+            Command::Undo(path) => self.undo(&path).await?,
             setting => self.set(setting)?,
         }
         Ok(Next::Go)
@@ -286,28 +290,6 @@ impl Shell {
         let asks = self.is_typed;
         let copier = Copier { session: &self.session, input_is_taken, asks };
         let said = copier.run(copy).await?;
-        Ok(self.output.screen.say(&said)?)
-    }
-
-    async fn bulk(
-        &mut self,
-        text: &str,
-        parsed: Result<Bulk, SyntaxError>,
-    ) -> Result<(), ShellError> {
-        let bulk = parsed.map_err(|error| {
-            let error = error.to_string();
-            ShellError::Syntax { place: caret(text, &error).unwrap_or_default(), error }
-        })?;
-        let table = self.doubt_contexts(bulk.table()).await;
-        let asks = self.is_typed;
-        let contexts = RefCell::new(&mut self.contexts);
-        let on_change = |key| {
-            if let Some(table) = table.clone() {
-                contexts.borrow_mut().forget(&RowName { table, key });
-            }
-        };
-        let runner = BulkRunner { session: &self.session, asks, on_change: &on_change };
-        let said = Box::pin(runner.run(bulk)).await?;
         Ok(self.output.screen.say(&said)?)
     }
 

@@ -116,6 +116,13 @@ pub(crate) const COMMANDS: &[Topic] = &[
         "shows or sets whether each statement is followed by a trace of the steps that the nodes \
          took to execute it",
     ),
+    topic(
+        &["UNDO"],
+        "UNDO 'file'",
+        "puts back the values that an UPDATE or DELETE with ALLOW FILTERING has changed, except in \
+         rows that changed again; at a prompt, such a statement prints this command, which works \
+         for a day",
+    ),
     topic(&["UNICODE"], "UNICODE", "shows the text encoding"),
     topic(
         &["WATCH"],

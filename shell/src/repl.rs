@@ -26,6 +26,7 @@ use types::Consistency;
 use crate::Exit;
 use crate::causal::CONTEXTS_MAX;
 use crate::common::access::AccessArgs;
+use crate::common::file_name::with_suffix;
 use crate::common::host::{ADMIN_PORT, CQL_PORT, Host};
 use crate::common::print::{Format, harmless_lines};
 use crate::common::screen::{data, note};
@@ -75,7 +76,8 @@ pub struct ShellArgs {
     /// otherwise 30].
     #[arg(long, value_name = "SECONDS")]
     request_timeout: Option<u32>,
-    /// History file; `/dev/null` disables it [default: `~/.local/share/starling/history`].
+    /// History file, with the undo files in `FILE.undo`; `/dev/null` disables both [default:
+    /// `~/.local/share/starling/history`].
     #[arg(long, value_name = "FILE")]
     history: Option<PathBuf>,
     /// Maximum number of rows whose causal contexts are kept. The least recently used are evicted
@@ -239,7 +241,12 @@ impl<'a> Repl<'a> {
     /// Runs the interactive loop until the user exits.
     fn terminal(&mut self) -> Result<(), ShellError> {
         let screen = self.shell.screen();
-        self.editor = Some(Editor::new(screen, self.history.take())?);
+        // Ignore a path that exists but is not a regular file, such as `/dev/null`.
+        let history = self.history.take().filter(|file| file.is_file() || !file.exists());
+        if let Some(file) = &history {
+            self.shell.keep_undo_files_in(with_suffix(file, ".undo"));
+        }
+        self.editor = Some(Editor::new(screen, history)?);
         if screen.is_terminal() {
             self.shell.pause_with(Box::new(More::new()?));
         }

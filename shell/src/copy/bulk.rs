@@ -3,12 +3,14 @@
 //! ```text
 //! DELETE, UPDATE … ALLOW FILTERING   query -> filtered: one conditional write per row
 //! INSERT … SELECT                    query -> insert: the writer of COPY FROM
+//! UNDO                               undo file of `filtered` -> undo: a read and a write per row
 //! ```
 //!
 //! Invariants: only a bounded number of pages is in memory, and each statement is safe to repeat.
 //! A statement that stops early or skips a row fails, and prints how many rows it has changed.
 
 mod assignable;
+mod effect;
 mod expiries;
 mod filtered;
 mod insert;
@@ -16,7 +18,12 @@ mod key_set;
 mod query;
 mod query_feed;
 mod row_write;
+mod saved_row;
+mod statements;
 mod tally;
+mod undo;
+mod undo_file;
+mod undo_write;
 
 use std::fmt::Display;
 use std::io;
@@ -31,6 +38,8 @@ use crate::common::print::count_of_rows;
 use crate::common::retry::Retries;
 use crate::common::table::Table;
 use query::{Match, Query};
+
+pub(crate) use undo_file::{UndoFile, UndoLog, remove_old_undo_files};
 
 const RETRIES: Retries = Retries::new(ATTEMPTS);
 
@@ -62,6 +71,18 @@ pub(crate) enum BulkError {
         count_of_rows(*failed)
     )]
     NotCopied { failed: u64, file: String, first: String },
+    #[error(
+        "stopped, because the old rows cannot be saved in {file}: {error}; free some space, or \
+         run the statement without an undo, with `starling shell --execute`"
+    )]
+    NotSaved { file: String, error: io::Error },
+    #[error(
+        "{summary}; the old values of the others are in the lines with \"pending\":1 of {file}"
+    )]
+    NotRestored { summary: String, file: String },
+    /// An undo file is damaged, or cannot be read or written.
+    #[error("{0}")]
+    UndoFile(String),
     #[error("cannot write the row {key}: {error}")]
     Write { key: String, error: ExecuteError },
     #[error(transparent)]
@@ -73,12 +94,18 @@ pub(crate) enum BulkError {
 }
 
 impl BulkRunner<'_> {
-    /// Executes a statement and returns its summary.
-    pub(crate) async fn run(self, bulk: Bulk) -> Result<String, BulkError> {
+    /// Executes a statement and returns its summary. A DELETE or UPDATE saves its rows in `log`.
+    pub(crate) async fn run(
+        self,
+        bulk: Bulk,
+        log: Option<&UndoLog<'_>>,
+    ) -> Result<String, BulkError> {
         let table = self.table(bulk.table()).await?;
         let outcome = match bulk {
-            Bulk::Delete(delete) => filtered::delete(self, &table, delete).await,
-            Bulk::Update { update, copies } => filtered::update(self, &table, update, copies).await,
+            Bulk::Delete(delete) => filtered::delete(self, &table, delete, log).await,
+            Bulk::Update { update, copies } => {
+                filtered::update(self, &table, update, copies, log).await
+            }
             Bulk::Insert { replaces, table: name, columns, select } => {
                 insert::insert(self, &table, name, &columns, *select, replaces).await
             }
@@ -87,6 +114,11 @@ impl BulkRunner<'_> {
             Err(empty @ BulkError::NoRows) => Ok(empty.to_string()),
             outcome => outcome,
         }
+    }
+
+    /// Undoes the statement of a file, and returns the summary.
+    pub(crate) async fn undo(self, file: &UndoFile) -> Result<String, BulkError> {
+        undo::undo(self, file).await
     }
 
     /// Describes a table, and refuses one that bulk statements cannot use.

@@ -7,11 +7,14 @@ pub(crate) const CONCEPTS: &[Topic] = &[
     topic(
         &["BULK", "ALLOW FILTERING", "INSERT SELECT"],
         "DELETE FROM table [WHERE relations] ALLOW FILTERING;  UPDATE table SET … [WHERE \
-         relations] ALLOW FILTERING;  INSERT INTO table (column, …) SELECT …",
+         relations] ALLOW FILTERING;  INSERT [OR REPLACE] INTO table (column, …) SELECT …",
         "The shell reads the rows that match, and writes each by its key. At a prompt, it first \
          counts them and asks. An UPDATE can copy a column, as in SET label = name. Rows keep \
          their expiries, unless you give USING TTL. A statement fails if it skips a row, such as \
-         one that changes meanwhile. It is not atomic, but it is safe to repeat.",
+         one that changes meanwhile. It is not atomic, but it is safe to repeat.\n\
+         At a prompt, a DELETE or UPDATE saves the old values, and prints the UNDO command that \
+         puts them back. INSERT OR REPLACE replaces the rows of a siblings table, where INSERT \
+         adds siblings.",
     ),
     topic(
         &["CHANGES", "CHANGE STREAM", "CDC"],

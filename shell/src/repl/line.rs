@@ -58,8 +58,6 @@ impl Editor {
         let tab = EventHandler::Conditional(Box::new(helper.pace.clone()));
         editor.bind_sequence(KeyEvent(KeyCode::Tab, Modifiers::NONE), tab);
         editor.set_helper(Some(helper));
-        // Ignore a path that exists but is not a regular file, such as `/dev/null`.
-        let file = file.filter(|file| file.is_file() || !file.exists());
         if let Some(file) = &file {
             // A missing history file is normal.
             let _ = editor.load_history(file);

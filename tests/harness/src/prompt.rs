@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 
 use crate::terminal::{CTRL_D, plain};
 use crate::{Terminal, place};
@@ -32,8 +32,12 @@ pub const SHOP: [&str; 2] = [
 /// Starts an interactive shell with `home` as its home directory, and waits for the prompt.
 pub fn person(host: &str, home: &Path) -> Result<Terminal> {
     let mut command = Command::new(place::binary()?);
-    command.args(["shell", host]).env("HOME", home).env_remove("NO_COLOR");
-    let mut shell = Terminal::start(&command)?;
+    prompt_of(command.args(["shell", host]).env("HOME", home).env_remove("NO_COLOR"))
+}
+
+/// Starts a command that opens an interactive shell, and waits for the prompt.
+pub fn prompt_of(command: &Command) -> Result<Terminal> {
+    let mut shell = Terminal::start(command)?;
     shell.expect(PROMPT)?;
     shell.expect(DRAWN)?;
     Ok(shell)
@@ -47,6 +51,35 @@ pub fn ask(shell: &mut Terminal, line: &str) -> Result<String> {
     press(shell, "\r")
 }
 
+/// Enters a line that asks a question, and returns the output up to that.
+pub fn question(shell: &mut Terminal, line: &str) -> Result<String> {
+    shell.type_in(line)?;
+    shell.read_for(QUIET);
+    shell.type_in("\r")?;
+    shell.expect(GIVEN)?;
+    Ok(plain(&shell.expect("[y/N]")?))
+}
+
+/// Waits for the next prompt, and returns the output up to it.
+pub fn output(shell: &mut Terminal) -> Result<String> {
+    let seen = shell.expect(TAKEN)? + &shell.expect(DRAWN)?;
+    Ok(plain(&seen))
+}
+
+/// Enters a line, answers its question with yes, and returns the output up to the next prompt.
+pub fn confirm(shell: &mut Terminal, line: &str) -> Result<String> {
+    let asked = question(shell, line)?;
+    shell.type_in("y\r")?;
+    Ok(asked + &output(shell)?)
+}
+
+/// Returns the `UNDO` command in the output of a filtered statement.
+pub fn undo_command(output: &str) -> Result<String> {
+    let command = output.lines().find_map(|line| line.split_once("to undo this within a day: "));
+    let (_, command) = command.with_context(|| format!("no undo command in: {output}"))?;
+    Ok(command.trim().to_owned())
+}
+
 /// Exits the shell with Ctrl-D, and requires success.
 pub fn leave(mut shell: Terminal) -> Result<()> {
     shell.type_in(CTRL_D)?;
@@ -57,6 +90,5 @@ pub fn leave(mut shell: Terminal) -> Result<()> {
 pub fn press(shell: &mut Terminal, key: &str) -> Result<String> {
     shell.type_in(key)?;
     shell.expect(GIVEN)?;
-    let seen = shell.expect(TAKEN)? + &shell.expect(DRAWN)?;
-    Ok(plain(&seen))
+    output(shell)
 }

@@ -2,6 +2,8 @@
 
 mod conflicts;
 mod expiry;
+mod replace;
+mod undo;
 
 use anyhow::{Result, ensure};
 use harness::prompt::{DRAWN, GIVEN, QUIET, ask, leave, person};

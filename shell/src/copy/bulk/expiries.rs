@@ -4,15 +4,16 @@
 
 use std::ops::Range;
 
-use driver::Row;
-use sql::{Selection, Selector};
+use driver::{ExecuteError, Row, Session};
+use sql::{Selection, Selector, Term, TypeName};
 use types::{CqlType, collection};
 
+use super::RETRIES;
 use super::query::{reads, selection_of};
 use crate::common::table::Table;
 use crate::copy::expiry::{Expiries, Expiry, ValueExpiry, has_cells};
 
-const MS_PER_SECOND: i64 = 1_000;
+pub(super) const MS_PER_SECOND: i64 = 1_000;
 
 /// Where a result row has the expiries.
 pub(super) struct ExpiryColumns {
@@ -102,4 +103,25 @@ impl ValueColumns {
         }
         expiry
     }
+}
+
+/// Has a node evaluate the operand of USING EXPIRY, so that all rows get the same instant.
+pub(super) async fn evaluate(session: &Session, instant: &Term) -> Result<Expiry, ExecuteError> {
+    let selector = Box::new(Selector::Term(instant.clone()));
+    let kind = TypeName::Known(CqlType::Timestamp);
+    select_instant(session, &Selector::Hinted { kind, selector }).await
+}
+
+/// Reads a node's clock, by which values expire.
+pub(super) async fn node_time_ms(session: &Session) -> Result<i64, ExecuteError> {
+    match select_instant(session, &Selector::call("current_timestamp")).await? {
+        Expiry::At(now_ms) => Ok(now_ms),
+        Expiry::Never => Err(ExecuteError::Unsent { why: "the node gave no time".to_owned() }),
+    }
+}
+
+async fn select_instant(session: &Session, instant: &Selector) -> Result<Expiry, ExecuteError> {
+    let text = format!("SELECT {instant} FROM system.local");
+    let answer = RETRIES.of(|| session.execute(text.as_str())).await?;
+    Ok(Expiry::of(answer.rows.first().and_then(|row| row.raw(0))))
 }

@@ -3,9 +3,11 @@
 //! The condition tests the values that the scan has read, so a row that another client has changed
 //! or deleted since is skipped. A causal context or an old timestamp would not do: such a DELETE
 //! leaves half of an updated row, and such an UPDATE brings half of a deleted row back.
+//!
+//! At a prompt, the rows of each page are saved in an undo file before they are written.
 
 use std::cell::{Cell, OnceCell, RefCell};
-use std::slice;
+use std::{io, slice};
 
 use driver::{Answer, ExecuteError, Session};
 use futures::future::join_all;
@@ -16,9 +18,12 @@ use sql::{
 use types::CqlType;
 
 use super::assignable::check_types;
-use super::query::{Match, Query, reads, selection_of, token_relation};
+use super::effect::Effect;
+use super::query::{Match, Query, reads, selection_of, shown_key, token_relation};
 use super::row_write::{Action, RowWrite};
+use super::saved_row::RowCodec;
 use super::tally::{Outcome, Tally};
+use super::undo_file::{Entry, LogFile, UndoLog};
 use super::{BulkError, BulkRunner, RETRIES, is_changing, refuse};
 use crate::common::progress::{Progress, Rate};
 use crate::common::screen::warn;
@@ -27,10 +32,10 @@ use crate::copy::expiry::Expiry;
 use crate::copy::writer::is_refused;
 
 /// The most writes that are in flight.
-const WRITES_MAX: usize = 256;
+pub(super) const WRITES_MAX: usize = 256;
 
 /// How many rows the nodes may refuse, such as for their size, before the statement stops.
-const REFUSALS_MAX: u64 = 100;
+pub(super) const REFUSALS_MAX: u64 = 100;
 
 /// The number of token ranges that are scanned at once. The rows of one page share a proposer,
 /// which has few proposals in flight.
@@ -40,11 +45,12 @@ pub(super) async fn delete(
     runner: BulkRunner<'_>,
     table: &Table,
     delete: Delete,
+    log: Option<&UndoLog<'_>>,
 ) -> Result<String, BulkError> {
     for target in &delete.targets {
         check_target(table, target)?;
     }
-    run(runner, table, &Action::Delete(delete)).await
+    run(runner, table, &Action::Delete(delete), log).await
 }
 
 /// `copies` are the assignments whose value comes from the same row.
@@ -53,6 +59,7 @@ pub(super) async fn update(
     table: &Table,
     update: Update,
     copies: Vec<(Name, Selector)>,
+    log: Option<&UndoLog<'_>>,
 ) -> Result<String, BulkError> {
     let mut assigned = Vec::new();
     for assignment in &update.assignments {
@@ -82,7 +89,8 @@ pub(super) async fn update(
     }
     let selections = sources.iter().cloned().map(Into::into).collect();
     check_types(runner.session, table, &Select::new(selections, name_of(table)), &targets).await?;
-    run(runner, table, &Action::Update(update, targets.into_iter().zip(sources).collect())).await
+    let action = Action::Update(update, targets.into_iter().zip(sources).collect());
+    run(runner, table, &action, log).await
 }
 
 /// Refuses a static column, and an element that is another one in the next run. Returns the column.
@@ -122,12 +130,31 @@ fn refuse_unrepeatable<T>(target: &Target) -> Result<T, BulkError> {
     ))
 }
 
-async fn run(runner: BulkRunner<'_>, table: &Table, action: &Action) -> Result<String, BulkError> {
+async fn run(
+    runner: BulkRunner<'_>,
+    table: &Table,
+    action: &Action,
+    log: Option<&UndoLog<'_>>,
+) -> Result<String, BulkError> {
     let write = RowWrite::new(runner.session, table, action).await?;
-    let query = query(runner.session, table, action, &write);
+    let mut saver = None;
+    let mut caution = String::new();
+    match log.map(|log| log.begin(table)) {
+        Some(Ok(file)) => {
+            let codec = RowCodec::new(table);
+            let first_source = write.sources().start;
+            let effect = Effect::new(runner.session, action, &codec.regular, first_source).await?;
+            saver = Some(Saver { file, codec, effect });
+        }
+        Some(Err(why)) => caution = format!("The old rows cannot be saved: {why}.\n"),
+        None => {}
+    }
+    let query = query(runner.session, table, action, &write, saver.is_some());
     let removes_rows = action.removes_rows();
     let imperative = if removes_rows { "Delete" } else { "Update" };
-    let question = |rows: &str| format!("{imperative} {rows} of {}?", table.shown());
+    let unsaved = if caution.is_empty() { "" } else { " without an undo" };
+    let question =
+        |rows: &str| format!("{caution}{imperative} {rows} of {}{unsaved}?", table.shown());
     let total = runner.confirm(&query, |row| !row.has_only_statics(), question).await?;
     let verb = if removes_rows { "deleted" } else { "updated" };
     let writer = RowWriter {
@@ -136,6 +163,7 @@ async fn run(runner: BulkRunner<'_>, table: &Table, action: &Action) -> Result<S
         action,
         query: &query,
         write: &write,
+        saver: saver.as_ref(),
         progress: Progress::new(total),
         tally: RefCell::new(Tally::new(verb)),
         failure: OnceCell::new(),
@@ -156,14 +184,22 @@ async fn run(runner: BulkRunner<'_>, table: &Table, action: &Action) -> Result<S
     if tally.finish() { Ok(summary) } else { Err(BulkError::Incomplete { summary }) }
 }
 
-fn query<'a>(session: &'a Session, table: &Table, action: &Action, write: &RowWrite) -> Query<'a> {
+/// If the rows are saved, the query reads the expiries of all their values.
+fn query<'a>(
+    session: &'a Session,
+    table: &Table,
+    action: &Action,
+    write: &RowWrite,
+    is_saved: bool,
+) -> Query<'a> {
     let mut select = Select::new(write.selections(), name_of(table));
     select.relations = action.filter().to_vec();
     select.allow_filtering = true;
     let attributes = action.using().attributes.iter();
     let level = attributes.filter(|attribute| matches!(attribute, Attribute::Consistency(..)));
     select.using.attributes = level.cloned().collect();
-    let mut query = Query::new(session, table, select, Some(Scope::Rows), Some(write.sources()));
+    let expiring = if is_saved { 0..write.sources().end } else { write.sources() };
+    let mut query = Query::new(session, table, select, Some(Scope::Rows), Some(expiring));
     if table.key(Role::Partition).iter().any(|column| action.filters_by(column)) {
         return query;
     }
@@ -191,6 +227,24 @@ fn leaves_statics(table: &Table, action: &Action) -> bool {
         && columns.all(|column| column.role.is_shared() || !action.filters_by(column))
 }
 
+/// Saves rows in an undo file.
+struct Saver<'a> {
+    file: &'a LogFile,
+    codec: RowCodec,
+    effect: Effect,
+}
+
+impl<'a> Saver<'a> {
+    fn save(&self, rows: &[Match]) -> Result<Vec<Entry<'a>>, BulkError> {
+        let lines = rows.iter().map(|row| self.codec.encode(&self.effect.on(row)));
+        let lines = lines.collect::<Result<Vec<_>, _>>().map_err(io::Error::other);
+        lines.and_then(|lines| self.file.append(&lines)).map_err(|error| BulkError::NotSaved {
+            file: self.file.path().display().to_string(),
+            error,
+        })
+    }
+}
+
 /// Writes the rows that the query finds.
 struct RowWriter<'a> {
     runner: BulkRunner<'a>,
@@ -198,6 +252,7 @@ struct RowWriter<'a> {
     action: &'a Action,
     query: &'a Query<'a>,
     write: &'a RowWrite<'a>,
+    saver: Option<&'a Saver<'a>>,
     /// This precedes `tally`, so that the bar is erased before the counts are printed.
     progress: Progress,
     tally: RefCell<Tally>,
@@ -215,35 +270,65 @@ impl RowWriter<'_> {
         while !self.is_stopping.get()
             && let Some(page) = pages.next().await
         {
-            let rows = page.unwrap_or_else(|error| {
-                self.failure.get_or_init(|| error.into());
+            if let Err(error) = self.write_page(page, writes_max).await {
+                self.failure.get_or_init(|| error);
                 self.is_stopping.set(true);
-                Vec::new()
-            });
-            stream::iter(&rows).for_each_concurrent(writes_max, |row| self.handle(row)).await;
+            }
             let tally = self.tally.borrow();
             let handled = tally.total() - tally.count(Outcome::OnlyStatics);
             self.progress.at(handled, handled);
         }
     }
 
-    async fn handle(&self, row: &Match) {
-        let outcome = if self.is_stopping.get() {
-            return;
-        } else if row.has_only_statics() {
-            Outcome::OnlyStatics
+    async fn write_page(
+        &self,
+        page: Result<Vec<Match>, ExecuteError>,
+        writes_max: usize,
+    ) -> Result<(), BulkError> {
+        let mut rows = page?;
+        if self.is_stopping.get() {
+            return Ok(());
+        }
+        rows.retain(|row| {
+            let obstacle = self.obstacle(row);
+            obstacle.inspect(|outcome| self.tally.borrow_mut().add(*outcome)).is_none()
+        });
+        let entries = self.saver.map(|saver| saver.save(&rows)).transpose()?.unwrap_or_default();
+        let mut entries = entries.into_iter();
+        stream::iter(&rows)
+            .for_each_concurrent(writes_max, |row| self.handle(row, entries.next()))
+            .await;
+        Ok(())
+    }
+
+    /// Returns why a row is not written.
+    fn obstacle(&self, row: &Match) -> Option<Outcome> {
+        if row.has_only_statics() {
+            Some(Outcome::OnlyStatics)
         } else if !row.is_complete() || (row.versions.len() > 1 && !self.action.removes_rows()) {
-            Outcome::SiblingsDiffer
+            Some(Outcome::SiblingsDiffer)
         } else if !self.write.can_keep_expiries(&row.versions[0]) {
-            Outcome::PartsDiffer
+            Some(Outcome::PartsDiffer)
         } else {
-            // The row stays unknown if Ctrl-C drops this future.
-            self.tally.borrow_mut().add(Outcome::Unknown);
-            let outcome = self.write(row).await;
-            self.tally.borrow_mut().remove(Outcome::Unknown);
-            outcome
+            None
+        }
+    }
+
+    async fn handle(&self, row: &Match, entry: Option<Entry<'_>>) {
+        if self.is_stopping.get() {
+            return;
+        }
+        let record = |outcome| {
+            self.tally.borrow_mut().add(outcome);
+            if let Some(entry) = &entry {
+                entry.may_be_written.set(matches!(outcome, Outcome::Applied | Outcome::Unknown));
+            }
         };
-        self.tally.borrow_mut().add(outcome);
+        // The row stays unknown if Ctrl-C drops this future.
+        record(Outcome::Unknown);
+        let outcome = self.write(row).await;
+        self.tally.borrow_mut().remove(Outcome::Unknown);
+        record(outcome);
     }
 
     async fn write(&self, row: &Match) -> Outcome {
@@ -271,7 +356,7 @@ impl RowWriter<'_> {
                 if failed >= REFUSALS_MAX || !is_refused(&error) {
                     self.is_stopping.set(true);
                 }
-                let key = row.shown_key(self.table);
+                let key = shown_key(self.table, &row.key);
                 self.failure.get_or_init(|| BulkError::Write { key, error });
                 break Outcome::Failed;
             }

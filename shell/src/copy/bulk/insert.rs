@@ -5,10 +5,10 @@ use std::mem;
 
 use driver::Session;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
-use sql::{Attribute, Name, Qualified, Select, Selection, Selector, Statement, Term, TypeName};
-use types::CqlType;
+use sql::{Attribute, Name, Qualified, Select, Selection, Selector, Statement};
 
 use super::assignable::check_types;
+use super::expiries::evaluate;
 use super::key_set::KeySet;
 use super::query::{Query, reads, reads_statics, restricts, selection_of};
 use super::query_feed::{Collisions, Lifetime, QueryFeed, of_temporary};
@@ -137,15 +137,6 @@ async fn take_lifetime(
         },
         _ => return refuse("INSERT … SELECT takes one attribute: USING TTL or USING EXPIRY"),
     })
-}
-
-/// Has a node evaluate the operand of USING EXPIRY, so that all rows get the same instant.
-async fn evaluate(session: &Session, instant: &Term) -> Result<Expiry, BulkError> {
-    let selector = Box::new(Selector::Term(instant.clone()));
-    let typed = Selector::Hinted { kind: TypeName::Known(CqlType::Timestamp), selector };
-    let text = format!("SELECT {typed} FROM system.local");
-    let answer = RETRIES.of(|| session.execute(text.as_str())).await?;
-    Ok(Expiry::of(answer.rows.first().and_then(|row| row.raw(0))))
 }
 
 /// Returns the options of the writer.

@@ -47,6 +47,7 @@ pub(super) struct Match {
 }
 
 /// What a query returns for one version of a row.
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Version {
     pub(super) values: Vec<Option<Bytes>>,
     pub(super) expiries: Expiries,
@@ -61,13 +62,6 @@ impl Match {
     /// Whether it stands for a CQL partition that has static values, but no row.
     pub(super) fn has_only_statics(&self) -> bool {
         self.key.contains(&None)
-    }
-
-    /// Formats the key for a message.
-    pub(super) fn shown_key(&self, table: &Table) -> String {
-        let shown = table.columns.iter().zip(self.key.iter().flatten());
-        let shown = shown.filter_map(|(column, bytes)| Value::decode(&column.kind, bytes).ok());
-        format!("({})", shown.map(|value| value.to_string()).collect::<Vec<_>>().join(", "))
     }
 
     /// Adds an older version. Of equal values, the one that expires last counts.
@@ -149,6 +143,12 @@ impl<'a> Query<'a> {
         stream::try_unfold((scan, None), next).boxed_local()
     }
 
+    /// Returns the row of a response to a query by the full primary key.
+    pub(super) fn only_match(&self, answer: &Answer) -> Option<Match> {
+        let mut open = None;
+        self.matches(answer, &mut open).pop().or(open)
+    }
+
     /// Prints the warnings of a response that are new.
     pub(super) fn report_warnings(&self, answer: &Answer) {
         let mut printed = self.warnings.borrow_mut();
@@ -187,6 +187,13 @@ impl<'a> Query<'a> {
         let unread = || Expiries { row: Expiry::Never, values: Vec::new() };
         self.expiries.as_ref().map_or_else(unread, |columns| columns.decode(row))
     }
+}
+
+/// Formats a primary key for a message.
+pub(super) fn shown_key(table: &Table, key: &[Option<Bytes>]) -> String {
+    let shown = table.columns.iter().zip(key.iter().flatten());
+    let shown = shown.filter_map(|(column, bytes)| Value::decode(&column.kind, bytes).ok());
+    format!("({})", shown.map(|value| value.to_string()).collect::<Vec<_>>().join(", "))
 }
 
 /// Selects a column.

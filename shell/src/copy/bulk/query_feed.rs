@@ -13,7 +13,7 @@ use futures::stream::{LocalBoxStream, TryStreamExt as _};
 use types::key::encode_comparable;
 
 use super::key_set::KeySet;
-use super::query::{Match, Version};
+use super::query::{Match, Version, shown_key};
 use crate::common::table::{Column, Role, Table};
 use crate::copy::CopyError;
 use crate::copy::expiry::{Expiries, Expiry, ValueExpiry};
@@ -105,7 +105,7 @@ impl QueryFeed<'_> {
                 continue;
             };
             if !row.key.is_empty() {
-                reason = format!("row {}: {reason}", row.shown_key(self.source));
+                reason = format!("row {}: {reason}", shown_key(self.source, &row.key));
             }
             for line in lines {
                 self.push(1, Content::Refused { text: line.text, reason: reason.clone() });

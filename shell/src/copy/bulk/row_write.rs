@@ -8,7 +8,6 @@
 //! | one of them | is permanent | gives it to the assigned values |
 //! | one of them | expires | begins with an INSERT that gives it to the marker and all values |
 
-use std::collections::BTreeMap;
 use std::iter;
 use std::ops::Range;
 use std::sync::Arc;
@@ -19,17 +18,14 @@ use sql::{
     Assignment, At, Attribute, Change, Comparison, Condition, Delete, InList, Marker, Name,
     Relation, Selection, Selector, Statement, Subject, Target, Term, TermKind, Test, Update, Using,
 };
-use tokio::sync::Mutex;
 use types::{CqlType, Value, collection};
 
 use super::query::{Match, Version, reads, restricts, selection_of};
+use super::statements::Statements;
 use super::{BulkError, refuse};
 use crate::common::table::{Column, Role, Table, list};
 use crate::copy::binding::Binding;
 use crate::copy::expiry::{Expiry, ExpiryUpdate, ValueExpiry};
-
-/// How many statements are cached. When full, the cache is cleared.
-const STATEMENTS_MAX: usize = 256;
 
 /// A filtered statement.
 pub(super) enum Action {
@@ -40,7 +36,6 @@ pub(super) enum Action {
 
 /// Builds the write of each row from the values that [`Self::selections`] returns for it.
 pub(super) struct RowWrite<'a> {
-    session: &'a Session,
     table: &'a Table,
     action: &'a Action,
     /// The columns of the condition: all regular ones, and then the static ones that are read.
@@ -51,7 +46,7 @@ pub(super) struct RowWrite<'a> {
     /// The elements that a rewritten row must leave out, each with the index of its list. In an LWW
     /// table, a batch removes elements only from the list as it was before the batch.
     removals: Vec<(usize, Vec<u8>)>,
-    statements: Mutex<BTreeMap<Shape, Arc<Prepared>>>,
+    statements: Statements<'a, Shape>,
 }
 
 /// What the text of a row's write depends on.
@@ -92,7 +87,7 @@ impl Action {
         if let Self::Update(update, _) = self { &update.assignments } else { &[] }
     }
 
-    fn copies(&self) -> &[(Column, Selector)] {
+    pub(super) fn copies(&self) -> &[(Column, Selector)] {
         if let Self::Update(_, copies) = self { copies } else { &[] }
     }
 
@@ -137,14 +132,13 @@ impl<'a> RowWrite<'a> {
         let needs_removals = action.sets_expiry() && table.mode == ConflictMode::Lww;
         let removals = if needs_removals { list_removals(action, &tested)? } else { Vec::new() };
         let write = Self {
-            session,
             table,
             action,
             tested,
             regular_len: of_role(Role::Regular).count(),
             early_copies: early_copies.filter(|_| action.keeps_expiry()),
             removals,
-            statements: Mutex::default(),
+            statements: Statements::new(session),
         };
         write.prepared(Shape { versions, rewrites_row: false, expiry_groups: 0 }).await?;
         Ok(write)
@@ -167,7 +161,7 @@ impl<'a> RowWrite<'a> {
 
     /// Whether the columns that get copies can store their expiries.
     pub(super) fn can_keep_expiries(&self, version: &Version) -> bool {
-        let mut copies = self.action.copies().iter().zip(copy_expiries(version));
+        let mut copies = self.action.copies().iter().zip(self.copy_expiries(version));
         !self.action.keeps_expiry()
             || copies.all(|((target, _), expiry)| expiry.fits(self.table, target))
     }
@@ -183,7 +177,7 @@ impl<'a> RowWrite<'a> {
         let rewrites_row = self.action.sets_expiry() && expiry != Expiry::Never;
         let mut copies = newest.values[self.sources()].to_vec();
         let groups = self.early_copies.as_ref().map_or_else(Vec::new, |update| {
-            update.split(&mut copies, &copy_expiries(newest), expiry)
+            update.split(&mut copies, &self.copy_expiries(newest), expiry)
         });
         let shape = Shape { versions: versions.len(), rewrites_row, expiry_groups: groups.len() };
 
@@ -210,6 +204,17 @@ impl<'a> RowWrite<'a> {
         })
     }
 
+    /// Returns the expiries of a row's copies, which are the last ones that the scan reads. That
+    /// of a static value must not outlive the row.
+    fn copy_expiries(&self, version: &Version) -> Vec<ValueExpiry> {
+        let all = &version.expiries.values;
+        let mut expiries = all[all.len() - self.sources().len()..].to_vec();
+        for expiry in &mut expiries {
+            expiry.limit(version.expiries.row);
+        }
+        expiries
+    }
+
     /// Returns the values that the INSERT of a rewritten row has for the regular columns.
     fn kept_values(&self, version: &Version) -> Vec<Option<Bytes>> {
         let regular = self.tested[..self.regular_len].iter().zip(&version.values);
@@ -232,19 +237,10 @@ impl<'a> RowWrite<'a> {
     }
 
     async fn prepared(&self, shape: Shape) -> Result<Arc<Prepared>, ExecuteError> {
-        let mut statements = self.statements.lock().await;
-        if let Some(statement) = statements.get(&shape) {
-            return Ok(Arc::clone(statement));
-        }
-        if statements.len() >= STATEMENTS_MAX {
-            statements.clear();
-        }
-        let statement = Arc::new(self.session.prepare(&self.text(shape)).await?.routed());
-        statements.insert(shape, Arc::clone(&statement));
-        Ok(statement)
+        self.statements.get(shape, |shape| self.parts(*shape)).await
     }
 
-    fn text(&self, shape: Shape) -> String {
+    fn parts(&self, shape: Shape) -> Vec<String> {
         let mut statements = Vec::new();
         if shape.rewrites_row {
             let key = self.table.key(Role::Clustering);
@@ -262,10 +258,7 @@ impl<'a> RowWrite<'a> {
         if let Some(update) = &self.early_copies {
             statements.extend(iter::repeat_n(update.text.clone(), shape.expiry_groups));
         }
-        if statements.len() == 1 {
-            return statements.remove(0);
-        }
-        format!("BEGIN BATCH {}; APPLY BATCH", statements.join("; "))
+        statements
     }
 
     /// Returns the user's statement for one row, with a condition that accepts so many versions.
@@ -317,15 +310,6 @@ fn list_removals(action: &Action, columns: &[Column]) -> Result<Vec<(usize, Vec<
     Ok(removals)
 }
 
-/// Returns the expiries of a row's copies. That of a static value must not outlive the row.
-fn copy_expiries(version: &Version) -> Vec<ValueExpiry> {
-    let mut expiries = version.expiries.values.clone();
-    for expiry in &mut expiries {
-        expiry.limit(version.expiries.row);
-    }
-    expiries
-}
-
 fn is_expiry(attribute: &Attribute) -> bool {
     matches!(attribute, Attribute::Ttl(_) | Attribute::Expiry(_))
 }
@@ -335,7 +319,7 @@ fn marker() -> Term {
 }
 
 /// Returns `column = ?`, or `column IN (?, …)` for several values.
-fn among(column: &Column, values: usize) -> Relation {
+pub(super) fn among(column: &Column, values: usize) -> Relation {
     let test = match values {
         1 => Test::Compare(Comparison::Equal, marker()),
         _ => Test::In(InList::Terms(vec![marker(); values])),

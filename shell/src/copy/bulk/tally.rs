@@ -1,4 +1,4 @@
-//! Counts the rows of a filtered `DELETE` or `UPDATE` by their outcome.
+//! Counts the rows of a filtered `DELETE` or `UPDATE`, or of its undo, by their outcome.
 
 use std::collections::BTreeMap;
 
@@ -21,6 +21,12 @@ pub(super) enum Outcome {
     Expired,
     /// The result stands for a CQL partition that has static values, but no row.
     OnlyStatics,
+    /// The row has a value that is neither the saved one nor that of the statement.
+    Edited,
+    /// The row was changed between each read of the undo and its write.
+    Busy,
+    /// The row was deleted or has expired after the statement.
+    Gone,
 }
 
 /// The counts. It prints them when it is dropped, as Ctrl-C does too.
@@ -63,10 +69,16 @@ impl Tally {
         self.counts.iter().filter(|(_, count)| **count > 0).filter_map(|(outcome, count)| {
             let rows = count_of_rows(*count);
             Some(match outcome {
-                Outcome::Applied | Outcome::Expired | Outcome::OnlyStatics => return None,
+                Outcome::Applied | Outcome::Expired | Outcome::OnlyStatics | Outcome::Gone => {
+                    return None;
+                }
                 Outcome::Failed => format!("{rows} failed"),
                 Outcome::Unknown => format!("{rows} may have been {} too", self.verb),
                 Outcome::Changed => format!("skipped {rows} that changed after the scan"),
+                Outcome::Edited => format!("skipped {rows} that changed again after the statement"),
+                Outcome::Busy => {
+                    format!("skipped {rows} that kept changing: run the command again")
+                }
                 Outcome::SiblingsDiffer => {
                     format!("skipped {rows} whose siblings differ: SHOW CONFLICTS lists them")
                 }
