@@ -40,6 +40,9 @@ impl RestoreArgs {
         let metadata = retry(PATIENCE, || node.post("/api/dropped/metadata", &request))?;
         let [number, time, kind, tables, _] = describe(&statement);
         note(&format!("reading {tables} as before statement {number}, the {kind} at {time}"));
+        if self.merge {
+            note("warning: values with the same key will conflict, and one of them can be hidden");
+        }
         self.run(&DroppedRows { node, statement, metadata }, &Source::local(&[]))
     }
 

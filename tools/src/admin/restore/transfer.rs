@@ -102,8 +102,10 @@ impl RestoreArgs {
         progress: &mut Progress,
         path: &Path,
     ) -> Result<String, RestoreError> {
-        // The rows of an earlier attempt are no reason for a warning.
-        let is_foreign = |to: &&RestoreTarget| self.merge || to.lives_on;
+        // The rows of an earlier attempt are no reason for a warning. The warnings advise a
+        // TRUNCATE, which could evict dropped rows.
+        let is_foreign =
+            |to: &&RestoreTarget| self.dropped.is_none() && (self.merge || to.lives_on);
         let foreign = targets.tables.iter().filter(is_foreign);
         if let Some([before, _]) = &merge_warnings(foreign, &targets.occupied) {
             note(before);
