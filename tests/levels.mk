@@ -30,7 +30,6 @@ MAIN_PATHS := \
     python_package::rows_are_merged \
     reference::cli::the_command_line_page \
     restarts::imported_rows_survive \
-    restores::the_manual_undoes \
     security::driver::the_driver_logs_in \
     shell::materialized_views::a_view \
     shell::operators::only_an_unoptimized \
@@ -41,7 +40,9 @@ MAIN_PATHS := \
     sql::language_scripts_pass_on_siblings \
     sql::scripts_return \
     tables::after_truncate \
-    typed_rows::siblings_are_read
+    typed_rows::siblings_are_read \
+    undo::dropped::each_statement_is_undone \
+    undo::page::a_backup_returns
 
 # CI runs this one of the upgrade tests.
 ROLLING_UPGRADE := \

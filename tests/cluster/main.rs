@@ -50,5 +50,6 @@ mod sql;
 mod tables;
 mod typed_rows;
 mod types;
+mod undo;
 mod views;
 mod waits;

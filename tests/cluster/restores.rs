@@ -1,5 +1,4 @@
-//! What an operator sees of a restore: its warnings, names, progress file and events, and the page
-//! about undoing a statement.
+//! What an operator sees of a restore: its warnings, names, progress file and events.
 
 mod occupied;
 
@@ -9,7 +8,6 @@ use std::process::{Command, Stdio};
 use anyhow::{Context as _, Result, ensure};
 use harness::commands::{LIMIT, command_on};
 use harness::damage::Kind;
-use harness::manual::examples;
 use harness::{Cluster, admin, place, wait};
 use tempfile::TempDir;
 
@@ -50,62 +48,6 @@ impl Operator {
 
 fn sorted(cluster: &Cluster, select: &str) -> Result<Vec<String>> {
     cluster.nodes()[0].client()?.rows(select)?.sorted()
-}
-
-#[test]
-fn the_manual_undoes_a_delete_an_update_and_a_truncate_in_every_mode() -> Result<()> {
-    // On a busy machine, a TRUNCATE can interrupt every round for a while.
-    let builder = Cluster::builder("undo").listed(&["anti-entropy is behind"]);
-    let (cluster, operator) = (builder.start_app(&[])?, Operator::new()?);
-    let page = examples::code("docs/how-to/undo.md", "sh")?;
-    let [some_rows, whole_table, restore] =
-        [&page[..4], &page[4..6], &page[6..]].map(<[_]>::concat);
-    let mut client = cluster.nodes()[1].client()?;
-    let rows = || sorted(&cluster, "SELECT who, n FROM app.carts");
-    for (mode, kind) in
-        [("siblings", "int"), ("merge", "int"), ("lww", "int"), ("merge", "counter")]
-    {
-        let columns = format!("who text, line int, n {kind}, PRIMARY KEY (who, line)");
-        let create = format!("CREATE TABLE app.carts ({columns}) WITH conflict = '{mode}'");
-        cluster.define(&["DROP TABLE IF EXISTS app.carts", &create])?;
-        let write = |who: &str, n: i32| match kind {
-            "int" => format!("INSERT INTO app.carts (who, line, n) VALUES ('{who}', 0, {n})"),
-            _ => format!("UPDATE app.carts SET n = n + {n} WHERE who = '{who}' AND line = 0"),
-        };
-        client.run(&write("alice", 1))?;
-        client.run(&write("bob", 2))?;
-        operator.script(&cluster, "starling backup - --host 10.0.0.1 > monday.tar")?;
-        client.run("DELETE FROM app.carts WHERE who = 'alice'")?;
-        client.run(&write("bob", 9))?;
-        client.run(&write("carol", 3))?;
-
-        let (mistaken, said) = (rows()?, operator.script(&cluster, &restore)?);
-        assert_eq!(rows()?, mistaken, "{create}");
-        assert_eq!(said.matches("with --into, or TRUNCATE").count(), 2, "{said}");
-        let option = if kind == "counter" { " WITH ADD = true" } else { "" };
-        let steps = some_rows.replace("'wanted.jsonl'", &format!("'wanted.jsonl'{option}"));
-        let said = operator.script(&cluster, &steps)?;
-        assert_eq!(rows()?, ["alice | 1", "bob | 2", "carol | 3"], "{create}");
-        let said = said + &operator.script(&cluster, &whole_table)?;
-        assert_eq!(rows()?, ["alice | 1", "bob | 2"], "{create}");
-        ensure!(!said.contains("warning: the backup"), "{said}");
-
-        // The table is no longer the one that was backed up, and has only tombstones.
-        client.run("DELETE FROM app.carts WHERE who IN ('alice', 'bob')")?;
-        ensure!(operator.script(&cluster, &restore)?.contains("no DELETE or UPDATE in app.carts"));
-        cluster.define(&["TRUNCATE app.carts"])?;
-        client.run(&write("dave", 4))?;
-        operator.script(&cluster, &restore)?;
-        assert_eq!(rows()?, ["alice | 1", "bob | 2", "dave | 4"], "{create}");
-    }
-
-    let service = &examples::code("docs/how-to/undo.md", "ini")?[0];
-    let (_, take) = service.split_once("ExecStart=/usr/bin/").context("no command")?;
-    operator.script(&cluster, &take.replace("s3://backups", "file://$PWD"))?;
-    cluster.define(&["TRUNCATE app.carts"])?;
-    operator.run(&cluster, "restore --from file://HOME/recent --table app.carts", 0)?;
-    assert_eq!(rows()?, ["alice | 1", "bob | 2", "dave | 4"]);
-    cluster.finish()
 }
 
 #[test]

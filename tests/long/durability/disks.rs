@@ -6,6 +6,8 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use harness::cluster::settle_true;
+use harness::commands::run_on;
 use harness::cql::blob_literal;
 use harness::cql::code::OVERLOADED;
 use harness::power::Mounted;
@@ -151,6 +153,36 @@ fn truncate_frees_space_on_a_full_disk() -> Result<()> {
     for key in 0..AGAIN_ROWS {
         wait::until_true("a write after TRUNCATE", END_LIMIT, || write_again(&mut client, key, 1))?;
     }
+    cluster.node(0).stop()?;
+    drop(mounted);
+    cluster.finish()
+}
+
+#[test]
+fn dropped_rows_are_given_up_when_the_disk_fills() -> Result<()> {
+    const LARGE_DISK_BYTES: u64 = 256 << 20;
+    let (mut cluster, mounted) = on_a_small_disk("disk-dropped", LARGE_DISK_BYTES)?;
+    let data = cluster.node(0).data_dir();
+    let free_bytes = || {
+        let disk = rustix::fs::statvfs(&data)?;
+        anyhow::Ok(disk.f_bavail * disk.f_frsize)
+    };
+    let mut client = cluster.nodes()[0].client()?;
+    for key in 0..2 * AGAIN_ROWS {
+        ensure!(write_again(&mut client, key, 0)?);
+    }
+    client.run("TRUNCATE app.t")?;
+    let restore = ["restore", "--dropped", "--table", "app.t", "--dry-run"];
+    ensure!(cluster.command(0, &restore)?.contains(&(2 * AGAIN_ROWS).to_string()));
+
+    // Less than a tenth of the disk stays free, but more than the reserve.
+    let mut zeros = io::repeat(0).take(free_bytes()? - LARGE_DISK_BYTES / 16);
+    io::copy(&mut zeros, &mut fs::File::create(data.join("ballast"))?)?;
+    settle_true("the space of the dropped rows", || Ok(free_bytes()? > LARGE_DISK_BYTES / 8))?;
+    let refused = run_on(cluster.addresses()[0], &restore)?;
+    ensure!(refused.status.code() == Some(1), "{refused:?}");
+    ensure!(refused.stderr.contains("no node keeps"), "{refused:?}");
+    ensure!(write_again(&mut client, 0, 1)?);
     cluster.node(0).stop()?;
     drop(mounted);
     cluster.finish()

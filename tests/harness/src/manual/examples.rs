@@ -54,7 +54,7 @@ pub const RUNNERS: &[(&str, &[&str], &str)] = &[
     ("docs/how-to/pipe-changes.md", &["flinksql"], "tests/long/change_sinks.rs"),
     ("docs/how-to/mirror-to-sqlite.md", &["sql", "python"], "tests/cluster/changes/mirror.rs"),
     ("docs/how-to/recover-from-0.1.5.md", &["sh"], "tests/cluster/released/erased.rs"),
-    ("docs/how-to/undo.md", &["sh", "ini"], "tests/cluster/restores.rs"),
+    ("docs/how-to/undo.md", &["sh", "sql"], "tests/cluster/undo/page.rs"),
     ("docs/performance.md", &["sh"], BENCHMARKS),
     ("docs/from-sql.md", &["sql"], "tests/cluster/sql.rs"),
     ("docs/reference/cql.md", &["sql"], "tests/cluster/sql.rs"),
