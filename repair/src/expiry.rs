@@ -21,9 +21,16 @@ use crate::cells::{Kind, Row, kind_of};
 use crate::plain::{ABSENT, PlainRow};
 use crate::version::{CellContent, Expiry, Siblings, Version};
 
-/// A row is rewritten only if that frees this many bytes. An expired collection element always
-/// qualifies, because only null elements can be purged from a live row.
+/// A row needs a visit only if that frees this many bytes. An expired collection element always
+/// qualifies, because only null elements can be purged from a live row. Smaller values wait for the
+/// daily pass.
 const WORTH_BYTES: usize = 64;
+
+/// The fields `expires_at` and `drop_at` of [`RowGarbage`].
+type DropTimes = (Option<i64>, Option<i64>);
+
+/// Those of a row with a dropped column.
+const AT_ONCE: DropTimes = (Some(i64::MIN), Some(i64::MIN));
 
 /// What the rules need to know about a table.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -37,6 +44,8 @@ pub struct ExpiryRules {
 /// The garbage in a stored row. Times are in microseconds since the Unix epoch.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct RowGarbage {
+    /// The time from which [`drop_expired`] removes a value, if it ever does.
+    pub expires_at: Option<i64>,
     /// The time from which [`drop_expired`] is worthwhile, if it ever is.
     pub drop_at: Option<i64>,
     /// The time from which the row has no live data, if all its data expires.
@@ -71,8 +80,10 @@ impl RowGarbage {
         }
         let expiring =
             values().filter_map(|column| Some((last_of([column.expiry])?, column.value.len())));
+        let (expires_at, drop_at) = drop_times(expiring.collect(), rules);
         Some(Self {
-            drop_at: worth_at(expiring.collect(), rules),
+            expires_at,
+            drop_at,
             removed_from: last_of(values().map(|column| column.expiry).chain(row.marker)),
             is_removed: row.expiry(&[]).is_over(now),
             null_cells: None,
@@ -83,13 +94,14 @@ impl RowGarbage {
         let weigh = |(at, value, is_element): (i64, &Bytes, bool)| {
             (at, if is_element { WORTH_BYTES } else { value.len() })
         };
-        let drop_at = if row.has_value_in(&rules.dropped) {
-            Some(i64::MIN)
+        let (expires_at, drop_at) = if row.has_value_in(&rules.dropped) {
+            AT_ONCE
         } else {
-            worth_at(row.expiring().map(weigh).collect(), rules)
+            drop_times(row.expiring().map(weigh).collect(), rules)
         };
         let null_cells = row.has_null_element().then(|| row.null_cells()).flatten();
         Self {
+            expires_at,
             drop_at,
             removed_from: last_of(row.expiries()),
             is_removed: !row.is_living(now),
@@ -98,21 +110,23 @@ impl RowGarbage {
     }
 
     fn of_siblings(row: &Siblings, rules: &ExpiryRules, now: i64) -> Self {
-        let drop_at = if row.cells().any(|(_, cell)| rules.dropped.contains(&cell.column)) {
-            Some(i64::MIN)
+        let has_dropped = row.cells().any(|(_, cell)| rules.dropped.contains(&cell.column));
+        let (expires_at, drop_at) = if has_dropped {
+            AT_ONCE
         } else if row.has_cells() {
             let cells = row.expiring_cells().into_iter();
-            worth_at(cells.map(|(at, version)| (at, weight_of_cell(version))).collect(), rules)
+            drop_times(cells.map(|(at, version)| (at, weight_of_cell(version))).collect(), rules)
         } else {
             let weigh = |version: &Version| {
                 let expiries =
                     version.columns.iter().map(|column| column.expiry).chain(version.marker);
                 Some((last_of(expiries)?, version.columns.as_bytes().len()))
             };
-            worth_at(row.versions().iter().filter_map(weigh).collect(), rules)
+            drop_times(row.versions().iter().filter_map(weigh).collect(), rules)
         };
         let is_removed = !row.is_unwritten() && row.living(now).next().is_none();
-        Self { drop_at, removed_from: last_of(row.expiries()), is_removed, null_cells: None }
+        let removed_from = last_of(row.expiries());
+        Self { expires_at, drop_at, removed_from, is_removed, null_cells: None }
     }
 }
 
@@ -132,6 +146,19 @@ pub fn drop_expired(value: &Bytes, now: i64, dropped: &[u32]) -> Option<Vec<u8>>
     }
 }
 
+/// Whether a stored value has expired data, or data of the `dropped` columns, that [`drop_expired`]
+/// must leave. A siblings version never changes, and an expired cell of a merge table hides the
+/// live values that are concurrent with it.
+pub fn keeps_dead_values(value: &Bytes, now: i64, dropped: &[u32]) -> bool {
+    let is_siblings = kind_of(value) == Some(Kind::Siblings);
+    let Some(mut row) = is_siblings.then(|| Siblings::decode(value).ok()).flatten() else {
+        return false;
+    };
+    row.drop_expired(now, dropped);
+    let mut columns = row.versions().iter().flat_map(|version| version.columns.iter());
+    columns.any(|column| column.expiry.is_over(now) || dropped.contains(&column.id))
+}
+
 fn weight_of_cell(version: &Version) -> usize {
     match version.cell().map(|cell| cell.content) {
         Some(CellContent::Element { .. }) => WORTH_BYTES,
@@ -139,14 +166,16 @@ fn weight_of_cell(version: &Version) -> usize {
     }
 }
 
-/// Returns the time at which enough of these values, each with its size, have expired.
-fn worth_at(mut expiring: SmallVec<[(i64, usize); 8]>, rules: &ExpiryRules) -> Option<i64> {
+/// Returns the times at which the first and enough of these values, each with its size, have
+/// expired.
+fn drop_times(mut expiring: SmallVec<[(i64, usize); 8]>, rules: &ExpiryRules) -> DropTimes {
     expiring.sort_unstable();
     let mut bytes = 0;
-    expiring.into_iter().find_map(|(at, len)| {
+    let worth_at = expiring.iter().find_map(|(at, len)| {
         bytes += len;
-        (rules.is_indexed || bytes >= WORTH_BYTES).then_some(at)
-    })
+        (rules.is_indexed || bytes >= WORTH_BYTES).then_some(*at)
+    });
+    (expiring.first().map(|(at, _)| *at), worth_at)
 }
 
 /// Returns the last expiry time, or `None` if something never expires.
@@ -201,8 +230,10 @@ mod tests {
     }
 
     #[test]
-    fn small_values_and_values_without_a_ttl_are_left_alone() {
-        assert_eq!(worth_dropping_at(&cell(5, Expiry::At(100), WORTH_BYTES - 1)), None);
+    fn small_values_and_values_without_a_ttl_need_no_visit() {
+        let small = cell(5, Expiry::At(100), WORTH_BYTES - 1);
+        assert_eq!(worth_dropping_at(&small), None);
+        assert_eq!(RowGarbage::of(&small, &ExpiryRules::default(), 0).expires_at, Some(100));
         assert_eq!(worth_dropping_at(&cell(5, Expiry::Never, 100_000)), None);
     }
 
@@ -216,6 +247,22 @@ mod tests {
             let rules = ExpiryRules { dropped, is_indexed: now % 2 == 0 };
             let found = RowGarbage::of(&row.encode().into(), &rules, now);
             prop_assert_eq!(found, RowGarbage::of_row(&row, &rules, now));
+        }
+
+        #[test]
+        fn every_dead_value_of_a_siblings_row_is_dropped_or_reported(
+            row in version_samples::siblings(),
+            now in -5..20_i64,
+        ) {
+            let mut value = Bytes::from(row.encode());
+            let garbage = RowGarbage::of(&value, &ExpiryRules::default(), now);
+            let is_reported = keeps_dead_values(&value, now, &[]);
+            if garbage.expires_at.is_some_and(|at| at <= now) {
+                value = dropped(&value, now);
+            }
+            let after = Siblings::decode(&value).unwrap();
+            let mut columns = after.versions().iter().flat_map(|version| version.columns.iter());
+            prop_assert_eq!(columns.any(|column| column.expiry.is_over(now)), is_reported);
         }
 
         #[test]

@@ -42,6 +42,8 @@ pub struct Survey {
     pub skips_waiting: bool,
     /// Whether small dead rows keep their expired values, because they are purged soon.
     pub keeps_dead_values: bool,
+    /// Whether expired values are dropped even if that frees only a few bytes.
+    pub drops_small_values: bool,
     /// The number of dead rows that have kept their values.
     pub kept: u64,
     head: Option<Head>,
@@ -185,17 +187,19 @@ impl Survey {
             return self.take_ranges(key, value, note, found);
         }
         let mut garbage = RowGarbage::of(&value, &self.rules, self.now);
+        let mut due_at = if self.drops_small_values { garbage.expires_at } else { garbage.drop_at };
         if garbage.is_removed && self.keeps_dead_values && value.len() <= KEPT_ROW_BYTES_MAX {
             self.kept += u64::from(garbage.drop_at.take().is_some());
+            due_at = None;
         }
-        if garbage.drop_at.is_some_and(|at| at <= self.expired_us)
+        if due_at.is_some_and(|at| at <= self.expired_us)
             && let Some(rest) = drop_expired(&value, self.expired_us, &self.rules.dropped)
         {
             value = rest.into();
             garbage = RowGarbage::of(&value, &self.rules, self.now);
             found.expired.push(key.clone());
         }
-        let RowGarbage { drop_at, removed_from, is_removed, null_cells } = garbage;
+        let RowGarbage { drop_at, removed_from, is_removed, null_cells, .. } = garbage;
         let weight = weight_of(value.len());
         self.forecast.rows += weight;
         let is_used = if self.take_covered(&key, &value, found) {

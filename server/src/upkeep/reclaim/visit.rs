@@ -186,6 +186,7 @@ impl Reclaimer {
             (survey.now, survey.expired_us) = self.times();
             survey.age = signed_micros(snapshot.wait_of(table.id, self.age));
             survey.skips_waiting = compared_by.is_none();
+            survey.drops_small_values = compared_by.is_some();
             // Index entries go with the values, and searches would step over them.
             survey.keeps_dead_values = survey.age < signed_micros(KEPT_WAIT_MAX)
                 && !survey.rules.is_indexed
