@@ -459,6 +459,9 @@ impl Host {
         if let Plan::Twins(focus) = plan {
             focus.configure(&mut config);
         }
+        if let Plan::Until(focus) = plan {
+            config.cdc = focus.config();
+        }
         if let Plan::Changes(focus) = plan {
             config.cdc = focus.config();
             if self.seed % 7 == 2 {

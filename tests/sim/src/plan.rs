@@ -51,6 +51,7 @@
 //! Those from 9 000 001 run [`Scenario::SickDisk`].
 //! Those from 10 000 001 run [`Scenario::WriteClock`].
 //! Those from 11 000 001 run [`Scenario::WithoutContext`].
+//! Those from 13 000 001 restore a table to a time; see [`UntilFocus`].
 
 use std::time::Duration;
 
@@ -62,7 +63,7 @@ use crate::host::NODES;
 use crate::indexed::{FIRST_VIEW_SEED, IndexFocus};
 use crate::scenarios::{
     ConditionalScenario, ExpiryFocus, PURGE_AGE, ROLLBACK_PURGE_AGE, RollbackFocus, Scenario,
-    StaleStamp, TwinFocus, WITHOUT_CONTEXT_SEEDS,
+    StaleStamp, TwinFocus, UntilFocus, WITHOUT_CONTEXT_SEEDS,
 };
 use crate::tables::Table;
 
@@ -102,6 +103,8 @@ pub(crate) enum Plan {
     Expiry(ExpiryFocus),
     /// Copies of data directories that run beside a live cluster.
     Twins(TwinFocus),
+    /// Restores to a time, from copies of the disks.
+    Until(UntilFocus),
 }
 
 /// The cause of a ring partition move.
@@ -120,6 +123,9 @@ pub(crate) enum MoveCause {
 impl Plan {
     /// The plan of a seed.
     pub(crate) fn of(seed: u64) -> Self {
+        if let Some(focus) = UntilFocus::of(seed) {
+            return Self::Until(focus);
+        }
         if let Some(focus) = TwinFocus::of(seed) {
             return Self::Twins(focus);
         }
@@ -270,6 +276,7 @@ impl Plan {
                 | Self::Rollbacks(_)
                 | Self::Twins(_)
         ) || matches!(self, Self::Expiry(focus) if focus.is_scripted())
+            || matches!(self, Self::Until(focus) if focus.is_scripted())
     }
 
     /// Returns the maximum number of membership and replication changes in the run.
@@ -310,6 +317,7 @@ impl Plan {
                 | Scenario::ClientOrder,
             ) => 0,
             Self::Moves => 60,
+            Self::Until(focus) => 4 * u32::from(focus == UntilFocus::Moves),
             Self::Expiry(focus) => 4 * u32::from(focus == ExpiryFocus::Moves),
             Self::Conditional(Focus::Factors | Focus::Weights | Focus::Members)
             | Self::Indexed(IndexFocus::Moves)
@@ -362,6 +370,7 @@ impl Plan {
             | Self::Conditional(Focus::Purges) => Some(PURGE_AGE),
             Self::Rollbacks(RollbackFocus::BeforePurge) => Some(ROLLBACK_PURGE_AGE),
             Self::Expiry(_) => Some(Duration::from_hours(2)),
+            Self::Until(focus) => Some(focus.purge_age()),
             _ => None,
         }
     }

@@ -7,6 +7,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use anyhow::{Context as _, Result, anyhow, ensure};
 use parking_lot::Mutex;
 use server::clock::Random;
+use server::faults::Faults;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::format::Writer as Line;
 use tracing_subscriber::fmt::time::FormatTime;
@@ -124,6 +125,10 @@ fn simulate(options: &Options, record: &Tracer) -> Result<RunStats> {
         Plan::Changes(focus) => sim.client(writer::ADDRESS, changes::lead(seed, focus, testbed)),
         Plan::Expiry(focus) => sim.client(writer::ADDRESS, focus.lead(testbed)),
         Plan::Twins(focus) => sim.client(writer::ADDRESS, focus.lead(testbed)),
+        Plan::Until(focus) => {
+            let faults = planted.map_or(Faults::NONE, Faults::only);
+            sim.client(writer::ADDRESS, focus.lead(seed, faults, testbed));
+        }
         Plan::Rollbacks(focus) => sim.client(writer::ADDRESS, focus.lead(testbed)),
         _ => {
             sim.client(
@@ -219,7 +224,7 @@ struct Settling {
 impl Settling {
     fn since(now: Duration, seed: u64) -> Self {
         let plan = Plan::of(seed);
-        let awaits_cleanup = !matches!(plan, Plan::Changes(_));
+        let awaits_cleanup = !matches!(plan, Plan::Changes(_) | Plan::Until(_));
         let settle = if plan.moves(seed) > 0 && awaits_cleanup { SETTLE_OF_MOVES } else { SETTLE };
         Self { since: now, next_look: now + settle, took: Duration::ZERO, awaits_cleanup }
     }

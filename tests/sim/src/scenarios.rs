@@ -53,6 +53,7 @@ mod stalled_delete;
 mod twins;
 mod two_sides;
 mod unseen_writes;
+mod until;
 mod whole_batches;
 mod without_context;
 mod write_clock;
@@ -124,6 +125,7 @@ pub(crate) use self::purged::PURGE_AGE;
 pub(crate) use self::rollbacks::{ROLLBACK_PURGE_AGE, RollbackFocus};
 pub(crate) use self::stale_stamps::StaleStamp;
 pub(crate) use self::twins::TwinFocus;
+pub(crate) use self::until::UntilFocus;
 pub(crate) use self::without_context::SEEDS as WITHOUT_CONTEXT_SEEDS;
 
 /// A scripted fault sequence.

@@ -29,6 +29,7 @@ const TWINS: Seeds = Seeds { first: 7_000_001, all: 48 };
 const STAMPS: Seeds = Seeds { first: 8_000_001, all: 16 };
 const WRITE_CLOCKS: Seeds = Seeds { first: 10_000_001, all: 6 };
 const WITHOUT_CONTEXT: Seeds = Seeds { first: 11_000_001, all: 8 };
+const UNTIL: Seeds = Seeds { first: 13_000_001, all: 14 };
 
 /// Default number of rows in the staleness experiment. `STALENESS_ROWS` overrides it.
 const STALENESS_ROWS: usize = 10_000;
@@ -128,6 +129,11 @@ fn timestamps_neither_freeze_nor_stay_ahead() -> Result<()> {
 #[test]
 fn a_statement_without_a_context_has_its_whole_effect_or_none() -> Result<()> {
     WITHOUT_CONTEXT.check_all()
+}
+
+#[test]
+fn a_table_is_restored_as_it_was_at_a_time() -> Result<()> {
+    UNTIL.check_all()
 }
 
 #[test]
