@@ -155,7 +155,11 @@ pub fn keeps_dead_values(value: &Bytes, now: i64, dropped: &[u32]) -> bool {
         return false;
     };
     row.drop_expired(now, dropped);
-    let mut columns = row.versions().iter().flat_map(|version| version.columns.iter());
+    // A null cell has the TTL of its statement, but no value.
+    let has_values =
+        |version: &&Version| version.cell().is_none_or(|cell| cell.content != CellContent::Null);
+    let versions = row.versions().iter().filter(has_values);
+    let mut columns = versions.flat_map(|version| version.columns.iter());
     columns.any(|column| column.expiry.is_over(now) || dropped.contains(&column.id))
 }
 
