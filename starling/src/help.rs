@@ -32,6 +32,7 @@ starling view cluster_statements
 starling cancel 0a1b2c3d-1a2b3c4d5e6
 starling backup --to s3://backups/shop --keep 7
 starling restore --from s3://backups/shop --table shop.carts --into shop.old_carts
+starling restore s3://backups/shop --until 2027-01-05T14:04:00Z --table shop.carts --into shop.old
 starling import --from 10.0.1.1 --keyspace shop --dry-run
 starling repair --table shop.carts --dry-run --wait
 starling rolled-back /var/lib/starling
