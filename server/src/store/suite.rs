@@ -41,6 +41,10 @@ pub(super) trait Lab: Sized {
     fn checkpoint(&self) -> Option<model::Content> {
         None
     }
+    /// Counts the versions and deletions in the `SSTables` of each family, if the engine has them.
+    fn table_entries(&self) -> Option<[u64; Family::ALL.len()]> {
+        None
+    }
     fn leave_only_the_reserve(&mut self);
     fn leave_no_room(&mut self);
     /// Makes the rows unreadable.

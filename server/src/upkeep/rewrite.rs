@@ -257,3 +257,6 @@ impl Rewriter {
         ranges.map(|(family, range)| self.engine.maintenance().bytes_of(family, &range)).sum()
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -171,3 +171,6 @@ fn overlaps(table: &LiveFile, range: &KeyRange) -> bool {
 fn is_log(path: &Path) -> bool {
     path.extension().is_some_and(|extension| extension == "log")
 }
+
+#[cfg(test)]
+mod tests;

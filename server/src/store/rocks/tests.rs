@@ -142,6 +142,14 @@ impl Lab for RocksLab {
         Some(Family::ALL.map(|family| rows(family).into_iter().collect()))
     }
 
+    fn table_entries(&self) -> Option<[u64; Family::ALL.len()]> {
+        let tables = self.engine.as_ref().expect("open").db.live_files().unwrap();
+        Some(Family::ALL.map(|family| {
+            let own = tables.iter().filter(|table| table.column_family_name == family.name());
+            own.map(|table| table.num_entries).sum()
+        }))
+    }
+
     fn leave_only_the_reserve(&mut self) {
         self.set_options(RocksOptions { reserve_bytes: u64::MAX, ..self.options.clone() });
     }

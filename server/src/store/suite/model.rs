@@ -7,7 +7,9 @@
 //! but not the timing of RocksDB's threads.
 
 use std::collections::BTreeMap;
+use std::ops::ControlFlow;
 use std::sync::Barrier;
+use std::time::Duration;
 use std::{env, thread};
 
 use bytes::Bytes;
@@ -19,7 +21,7 @@ use ring::Token;
 use schema::{KeyRange, Order, PartitionPrefix, TableEpoch};
 
 use super::Lab;
-use crate::store::engine::{Batch, Durability, Engine, Family, Recovery};
+use crate::store::engine::{Batch, Durability, Engine, Family, Recovery, Tier};
 
 /// Concurrent committers have one table each, because commit lanes never share a key.
 const TABLES: [u32; 3] = [1, 2, 3];
@@ -32,6 +34,8 @@ const LARGE_VALUE_BYTES: usize = 48 << 10;
 
 /// The RocksDB engine writes this key itself, and verifies it when it is opened.
 const INGESTIONS: &[u8] = b"ingestions";
+
+const POLL_PAUSE: Duration = Duration::from_millis(1);
 
 /// Runs all seeds, each on a new lab.
 #[expect(clippy::disallowed_methods, reason = "long runs are configured by the environment")]
@@ -56,6 +60,26 @@ pub(in crate::store) fn check_seeds<L: Lab>(new_lab: impl Fn() -> L) {
     }
 }
 
+/// Takes all steps of a rewrite.
+pub(in crate::store) fn rewrite(engine: &dyn Engine, part_bytes: u64) {
+    let files = engine.maintenance();
+    let sequence = engine.sequence();
+    while !files.begin_rewrite(sequence).unwrap() {
+        thread::sleep(POLL_PAUSE);
+    }
+    for family in Family::ALL {
+        let mut start = Some(Bytes::new());
+        while let Some(rest) = start.map(KeyRange::from) {
+            start = files.rewrite_part(family, &rest, part_bytes).unwrap().end().cloned();
+        }
+    }
+    let mut old = files.old_files().unwrap();
+    while !old.is_empty() {
+        thread::sleep(POLL_PAUSE);
+        old = files.retire_files(&old).unwrap();
+    }
+}
+
 #[derive(Clone, Copy, Debug)]
 enum Step {
     Commit,
@@ -64,19 +88,23 @@ enum Step {
     Reclaim,
     Flush,
     Compact,
+    Rewrite,
+    RewriteConcurrently,
     Checkpoint,
     Reopen,
     Crash,
 }
 
 impl Step {
-    const ALL: [Self; 9] = [
+    const ALL: [Self; 11] = [
         Self::Commit,
         Self::CommitConcurrently,
         Self::Ingest,
         Self::Reclaim,
         Self::Flush,
         Self::Compact,
+        Self::Rewrite,
+        Self::RewriteConcurrently,
         Self::Checkpoint,
         Self::Reopen,
         Self::Crash,
@@ -125,6 +153,12 @@ impl Model {
                 maintenance.compact(&self.range(None));
                 maintenance.compact_emptied(self.family(), &self.range(None)).unwrap();
             }
+            Step::Rewrite => {
+                rewrite(lab.engine(), self.pick(&[1, u64::MAX]));
+                let keys = self.content.each_ref().map(|rows| rows.len() as u64);
+                assert_eq!(lab.table_entries().unwrap_or(keys), keys, "old versions have stayed");
+            }
+            Step::RewriteConcurrently => self.rewrite_concurrently(lab.engine()),
             Step::Checkpoint => {
                 let is_equal = lab.checkpoint().is_none_or(|copy| copy == self.content);
                 assert!(is_equal, "the checkpoint differs from the model");
@@ -171,15 +205,47 @@ impl Model {
         }
     }
 
+    /// Rewrites the store beside batches and ingestions, which must not change what a snapshot sees.
+    /// A reclamation is left out, because it may uncover keys beside any compaction.
+    fn rewrite_concurrently(&mut self, engine: &dyn Engine) {
+        let mut changes = Vec::new();
+        for table in TABLES {
+            changes.push(self.ingestion(table));
+            changes.extend([self.commit(table), self.commit(table)]);
+        }
+        thread::scope(|scope| {
+            scope.spawn(|| changes.iter().for_each(|change| change(engine)));
+            let rewriting = scope.spawn(|| rewrite(engine, 1));
+            while !rewriting.is_finished() {
+                let snapshot = engine.snapshot(Tier::Disk).unwrap();
+                let checksum = || {
+                    let mut hasher = crc32fast::Hasher::new();
+                    let mut visit = |key: &[u8], value: &[u8]| {
+                        hasher.update(key);
+                        hasher.update(value);
+                        ControlFlow::Continue(())
+                    };
+                    snapshot.scan(&KeyRange::all(), Order::Forward, &mut visit).unwrap();
+                    hasher.finalize()
+                };
+                let first = checksum();
+                thread::sleep(10 * POLL_PAUSE);
+                assert_eq!(checksum(), first, "a snapshot has changed");
+            }
+        });
+    }
+
     fn change(&mut self, table: u32) -> Change {
         match self.random.random_range(0..8) {
             0 => self.ingestion(table),
             1 => self.reclamation(table),
-            _ => {
-                let batch = self.batch(Some(table));
-                Box::new(move |engine| engine.commit(&batch, Durability::Synced).unwrap())
-            }
+            _ => self.commit(table),
         }
+    }
+
+    fn commit(&mut self, table: u32) -> Change {
+        let batch = self.batch(Some(table));
+        Box::new(move |engine| engine.commit(&batch, Durability::Synced).unwrap())
     }
 
     fn ingestion(&mut self, table: u32) -> Change {
@@ -192,7 +258,7 @@ impl Model {
             let file = engine.write_sorted(family, TableEpoch::range_of_table(table), &mut rows);
             let file = file.unwrap();
             while !engine.ingest(&file).unwrap() {
-                thread::sleep(std::time::Duration::from_millis(1));
+                thread::sleep(POLL_PAUSE);
             }
         })
     }
