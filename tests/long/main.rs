@@ -17,6 +17,7 @@ mod ddl;
 mod driver_logins;
 mod durability;
 mod edited_types;
+mod erasure;
 mod examples;
 mod expansion;
 mod failure;

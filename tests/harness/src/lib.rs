@@ -14,6 +14,7 @@
 //!            \-> proxy: the internode network, with injected faults
 //!            \-> s3: an S3 server, with outages
 //!            \-> power: a disk that loses unsynced data
+//!            \-> remains: a search of all files for erased values
 //!            \-> sickness: a full disk, a hanging fsync, a pause or a wrong clock
 //! ```
 //!
@@ -46,6 +47,7 @@ pub mod prompt;
 pub mod proxy;
 pub mod python;
 pub mod random;
+pub mod remains;
 pub mod reorder;
 pub mod s3;
 pub mod secret;
