@@ -2,7 +2,8 @@
 //!
 //! ```text
 //! round        a few operations, one of them a backup, and then a checkpoint
-//! operation    what an operator does (`operations`), often during a fault (`faults`)
+//! operation    what an operator does (`operations`), often during a fault (`faults`);
+//!              it also undoes mistakes (`undo`) and erases values (`erasure`)
 //! load         bursts, a trickle and silence (`load`), on the tables of `tables`
 //! checkpoint   every replica equals the model, and so does the restored backup (`checks`)
 //! ```
@@ -16,12 +17,14 @@
 
 mod checks;
 mod deck;
+mod erasure;
 mod faults;
 mod jobs;
 mod load;
 mod operations;
 mod snapshots;
 mod tables;
+mod undo;
 
 use std::time::Duration;
 
@@ -37,7 +40,7 @@ const DURATION: Duration = Duration::from_mins(5);
 const SHORT_DURATION: Duration = Duration::from_mins(2);
 
 /// A slow machine may need this much longer until everything has happened once.
-const OVERTIME: Duration = Duration::from_mins(7);
+const OVERTIME: Duration = Duration::from_mins(10);
 
 /// The three seeds are always members. The other nodes join and leave.
 const SEEDS: usize = 3;

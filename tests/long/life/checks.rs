@@ -39,7 +39,8 @@ pub(super) fn after_operation(cluster: &mut Cluster, load: &Load) -> Result<()> 
 pub(super) fn checkpoint(cluster: &mut Cluster, load: &Load, backup: &Backup) -> Result<()> {
     let nodes: Vec<_> = cluster.running().map(Node::address).collect();
     let began = wait::now();
-    check_backup(nodes[0], load, backup).context("in the restored backup")?;
+    restore_keyspace(nodes[0], backup)?;
+    check_restored(nodes[0], load, backup).context("in the restored backup")?;
     eprintln!("         the backup is checked after {:.1?}", began.elapsed());
     wait_repaired(cluster)?;
     eprintln!("         anti-entropy is complete after {:.1?}", began.elapsed());
@@ -81,8 +82,19 @@ fn wait_repaired(cluster: &Cluster) -> Result<()> {
     })
 }
 
-fn check_backup(node: IpAddr, load: &Load, backup: &Backup) -> Result<()> {
-    retry(|| backup.restore(node, &["--keyspace", "app", "--into", "restored"]))?;
+/// Checks a restored table, which has the rows of the time `taken_us` or else the current ones.
+pub(super) fn check_copy(node: IpAddr, table: &Table, taken_us: Option<Range<i64>>) -> Result<()> {
+    let reader = Reader { node, keyspace: "app", level: Consistency::Quorum, taken_us };
+    reader.check_table(table).context("after the restore")
+}
+
+/// Restores a backup as the keyspace `restored`.
+pub(super) fn restore_keyspace(node: IpAddr, backup: &Backup) -> Result<()> {
+    retry(|| backup.restore(node, &["--keyspace", "app", "--into", "restored"]))
+}
+
+/// Checks that the keyspace `restored` has the rows of a backup, and drops it.
+pub(super) fn check_restored(node: IpAddr, load: &Load, backup: &Backup) -> Result<()> {
     let level = Consistency::Quorum;
     let reader =
         Reader { node, keyspace: "restored", level, taken_us: Some(backup.taken_us.clone()) };

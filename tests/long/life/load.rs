@@ -13,7 +13,7 @@ use harness::changes::Consumer;
 use harness::checkers::WriteOutcome;
 use harness::checkers::refusals::fate;
 use harness::checkers::table::{RowChange, RowKey};
-use harness::cluster::settle;
+use harness::cluster::{settle, settle_true};
 use harness::cql::blob_literal;
 use harness::cql::code::SERVER_ERROR;
 use harness::{Client, Cluster, Consistency, TestRng, Writer, Writers, wait};
@@ -32,6 +32,9 @@ const PAUSE: Duration = Duration::from_millis(60);
 /// The most writes that the consumer may be behind. Their log must stay the smaller one, because
 /// `cdc.bytes_max` cuts the larger.
 const UNREAD_MAX: usize = 1_500;
+
+/// The writes that a table gets right before a mistake.
+const AWAITED_WRITES: usize = 40;
 
 pub(super) struct Load {
     pub(super) tables: Vec<Table>,
@@ -163,6 +166,15 @@ impl Load {
         })
     }
 
+    /// Keeps up a burst until the clients have changed some rows of a table.
+    pub(super) fn wait_for_writes(&self, table: &Table) -> Result<()> {
+        let goal = table.acknowledged() + AWAITED_WRITES;
+        settle_true("the clients' writes", || {
+            self.phase.lock().pace = Pace::Burst;
+            Ok(table.acknowledged() >= goal)
+        })
+    }
+
     pub(super) fn never_succeeded(&self) -> Vec<String> {
         self.never_succeeded.lock().iter().map(|(table, it)| format!("{it:?} of {table}")).collect()
     }
@@ -224,6 +236,10 @@ impl Load {
         request: Request,
         random: &mut TestRng,
     ) -> bool {
+        let Some(_turn) = table.take_turn() else {
+            thread::sleep(PAUSE);
+            return false;
+        };
         if table.usage == Usage::Followed && self.published.lock().len() >= UNREAD_MAX {
             return false;
         }
@@ -398,6 +414,6 @@ fn read_blob(writer: &mut Writer<'_>, select: &str) -> Option<String> {
 }
 
 /// Gives an LWW write the client's time, as drivers do.
-fn timestamp(table: &Table, now_us: i64) -> String {
+pub(super) fn timestamp(table: &Table, now_us: i64) -> String {
     if table.mode == "lww" { format!("USING TIMESTAMP {now_us}") } else { String::new() }
 }

@@ -25,8 +25,9 @@ use tempfile::TempDir;
 use super::deck::Deck;
 use super::faults::{FAULT_DURATION, Fault, SICKNESSES, salvage_bad_sector, sicken};
 use super::load::{Load, batch};
-use super::tables::{PARTITIONS, ROWS, Table, Usage, keys_of, tick};
-use super::{FILLABLE, NODES, SEEDS, snapshots};
+use super::tables::{Table, Usage, tick};
+use super::undo::{self, Outage, Undo};
+use super::{FILLABLE, NODES, SEEDS, erasure, snapshots};
 use crate::contended::ExpectedRows;
 
 /// The operations between two checkpoints, apart from the backup.
@@ -59,9 +60,16 @@ pub(super) enum Operation {
     RollBack,
     /// Scrubs a member that has a bad sector.
     Salvage,
+    UndoTruncate,
+    UndoDropTable,
+    UndoDropKeyspace,
+    /// Restores a table as it was between two backups.
+    RestoreUntil,
+    /// Erases values, and searches all files for them.
+    Erase,
 }
 
-const OPERATIONS: [Operation; 15] = [
+const OPERATIONS: [Operation; 20] = [
     Operation::Wait,
     Operation::Wait,
     Operation::Backup,
@@ -77,6 +85,11 @@ const OPERATIONS: [Operation; 15] = [
     Operation::StartTwin,
     Operation::RollBack,
     Operation::Salvage,
+    Operation::UndoTruncate,
+    Operation::UndoDropTable,
+    Operation::UndoDropKeyspace,
+    Operation::RestoreUntil,
+    Operation::Erase,
 ];
 
 #[derive(Debug, Clone, Copy)]
@@ -105,6 +118,7 @@ pub(super) struct Operator<'a> {
     outages: Deck<Fault>,
     sicknesses: Deck<Sickness>,
     link_faults: Deck<Fault>,
+    undo_outages: Deck<Outage>,
     /// The nodes that are members and not leaving.
     members: Vec<usize>,
     /// Half of the backups go here, and upload only the new files.
@@ -133,6 +147,7 @@ impl<'a> Operator<'a> {
             outages: Deck::of(&Fault::OUTAGES),
             sicknesses: Deck::of(&SICKNESSES),
             link_faults: Deck::of(&Fault::OF_LINKS),
+            undo_outages: Deck::of(&undo::OUTAGES),
             members: (0..=SEEDS).collect(),
             object_store: place::scratch("life-objects")?,
             last_backup: None,
@@ -206,8 +221,38 @@ impl<'a> Operator<'a> {
                 cluster.replace_disk(*self.random.of_these(&others))?;
                 self.pass_lost_log(cluster)?;
             }
+            Operation::UndoTruncate => {
+                let table = self.table(&[Usage::Busy, Usage::Counters]);
+                self.undo(cluster).truncate(table)?;
+            }
+            Operation::UndoDropTable => {
+                let table = self.table(&[Usage::Scratch]);
+                self.undo(cluster).drop_table(table)?;
+            }
+            Operation::UndoDropKeyspace => self.undo(cluster).drop_keyspace()?,
+            Operation::RestoreUntil => {
+                let table = self.table(&[Usage::Followed]);
+                let has_object_store = self.random.below(2) == 0;
+                self.undo(cluster).go_back_in_time(table, has_object_store)?;
+            }
+            Operation::Erase => {
+                // The consumer reads through the first node.
+                let others: Vec<_> = self.members.iter().copied().filter(|at| *at > 0).collect();
+                let victim = (self.random.below(2) == 0).then(|| *self.random.of_these(&others));
+                erasure::erase(cluster, load, node, victim)?;
+            }
         }
         Ok(())
+    }
+
+    fn undo<'b>(&mut self, cluster: &'b mut Cluster) -> Undo<'b>
+    where
+        'a: 'b,
+    {
+        self.random.shuffle(&mut self.members);
+        let node = cluster.addresses()[self.members[0]];
+        let outage = self.undo_outages.draw(&mut self.random);
+        Undo { cluster, load: self.load, node, victim: self.members[1], outage }
     }
 
     /// A change position survives the next lost log only if it has passed this loss. That counts
@@ -253,20 +298,12 @@ impl<'a> Operator<'a> {
 
     fn empty_table(&mut self, cluster: &mut Cluster, node: IpAddr, verb: &str) -> Result<()> {
         let table = self.table(&[Usage::Scratch]);
-        let keys: Vec<_> = (0..PARTITIONS).flat_map(|it| keys_of(it, 0..ROWS)).collect();
         let statements = [vec![format!("{verb} app.{}", table.name)], table.definitions()];
-        let number = table.history.lock().begin(&keys, RowChange::Delete, tick());
-        let nodes: Vec<_> = cluster.running().map(Node::address).collect();
+        let number = table.history.lock().begin(&Table::all_keys(), RowChange::Delete, tick());
+        let nodes = running(cluster);
         self.beside_fault(cluster, || {
             define(node, &statements.concat())?;
-            // A node that has missed a DROP serves the old table until it learns of it.
-            let epoch = retry(|| admin::status(node))?.epoch;
-            for node in nodes {
-                settle("the new metadata", || {
-                    ensure!(admin::status(node)?.epoch >= epoch, "{node} lacks epoch {epoch}");
-                    Ok(())
-                })?;
-            }
+            wait_for_metadata(&nodes, node)?;
             table.history.lock().end(number, WriteOutcome::Acknowledged, tick());
             Ok(())
         })
@@ -302,7 +339,7 @@ impl<'a> Operator<'a> {
 }
 
 impl Backup {
-    fn take(node: IpAddr, load: &Load, object_store: Option<&Path>) -> Result<Self> {
+    pub(super) fn take(node: IpAddr, load: &Load, object_store: Option<&Path>) -> Result<Self> {
         let directory = place::scratch("life-backup")?;
         let path = directory.path().display();
         let url = object_store.map(|store| format!("file://{}", store.display()));
@@ -317,6 +354,11 @@ impl Backup {
         Ok(Self { source, _directory: directory, taken_us: began_us..tick(), contended })
     }
 
+    /// The path of the archive, or the option that names the object store.
+    pub(super) fn name(&self) -> &str {
+        &self.source[0]
+    }
+
     pub(super) fn restore(&self, node: IpAddr, options: &[&str]) -> Result<()> {
         let source: Vec<_> = self.source.iter().map(String::as_str).collect();
         command(node, &[&["restore"], &source[..], options].concat())
@@ -326,6 +368,23 @@ impl Backup {
 /// Executes schema changes, which must be safe to repeat.
 pub(super) fn define(node: IpAddr, statements: &[String]) -> Result<()> {
     statements.iter().try_for_each(|statement| retry(|| Client::connect(node)?.run(statement)))
+}
+
+/// Waits until all `nodes` have the metadata of `source`. A node that has missed a `DROP` serves
+/// the old table until it learns of it.
+pub(super) fn wait_for_metadata(nodes: &[IpAddr], source: IpAddr) -> Result<()> {
+    let epoch = retry(|| admin::status(source))?.epoch;
+    nodes.iter().try_for_each(|node| {
+        settle("the new metadata", || {
+            ensure!(admin::status(*node)?.epoch >= epoch, "{node} lacks epoch {epoch}");
+            Ok(())
+        })
+    })
+}
+
+/// Returns the addresses of the running nodes.
+pub(super) fn running(cluster: &Cluster) -> Vec<IpAddr> {
+    cluster.running().map(Node::address).collect()
 }
 
 /// Repeats a request until it succeeds, and prints its failures.

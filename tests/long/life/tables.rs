@@ -4,13 +4,13 @@
 //! columns follow from it, so a row that mixes two writes is found.
 
 use std::ops::Range;
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
 
 use anyhow::{Result, ensure};
 use harness::checkers::WriteOutcome;
 use harness::checkers::table::{FoundRows, RowChange, RowKey, TableHistory};
 use harness::{Rows, TestRng, wait};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 pub(super) const PARTITIONS: usize = 30;
 
@@ -43,6 +43,9 @@ pub(super) struct Table {
     pub(super) usage: Usage,
     pub(super) mode: &'static str,
     pub(super) history: Mutex<TableHistory>,
+    /// The requests of the clients share this lock.
+    turns: RwLock<()>,
+    acknowledged: AtomicUsize,
 }
 
 /// The rows that a read selects.
@@ -70,7 +73,7 @@ impl Table {
     pub(super) fn all(random: &mut TestRng) -> Vec<Self> {
         let table = |usage: Usage, mode| {
             let name = format!("{usage:?}_{mode}").to_lowercase();
-            Self { name, usage, mode, history: Mutex::default() }
+            Self::new(name, usage, mode, TableHistory::default())
         };
         let mut tables = vec![table(Usage::Series, "lww"), table(Usage::Counters, "merge")];
         for usage in [Usage::Archive, Usage::Busy] {
@@ -81,6 +84,36 @@ impl Table {
         }
         random.shuffle(&mut tables);
         tables
+    }
+
+    fn new(name: String, usage: Usage, mode: &'static str, history: TableHistory) -> Self {
+        let history = Mutex::new(history);
+        Self { name, usage, mode, history, turns: RwLock::default(), acknowledged: 0.into() }
+    }
+
+    /// Returns the model of a restored copy, which has the writes so far.
+    pub(super) fn copy_as(&self, name: &str) -> Self {
+        Self::new(name.to_owned(), self.usage, self.mode, self.history.lock().clone())
+    }
+
+    /// Returns the keys that the clients write again and again.
+    pub(super) fn all_keys() -> Vec<RowKey> {
+        (0..PARTITIONS).flat_map(|partition| keys_of(partition, 0..ROWS)).collect()
+    }
+
+    /// Waits for the running requests of the clients, and keeps them from sending others.
+    pub(super) fn pause(&self) -> RwLockWriteGuard<'_, ()> {
+        self.turns.write()
+    }
+
+    /// Lets a client send a request, unless the table is paused.
+    pub(super) fn take_turn(&self) -> Option<RwLockReadGuard<'_, ()>> {
+        self.turns.try_read()
+    }
+
+    /// The number of acknowledged writes.
+    pub(super) fn acknowledged(&self) -> usize {
+        self.acknowledged.load(Ordering::Relaxed)
     }
 
     /// Whether the table has an index and a materialized view.
@@ -148,7 +181,9 @@ impl Table {
         let number = self.history.lock().begin(keys, change, began_us);
         let outcome = send();
         self.history.lock().end(number, outcome, tick());
-        outcome == WriteOutcome::Acknowledged
+        let is_acknowledged = outcome == WriteOutcome::Acknowledged;
+        self.acknowledged.fetch_add(is_acknowledged.into(), Ordering::Relaxed);
+        is_acknowledged
     }
 
     pub(super) fn select(&self, keyspace: &str, query: Query) -> String {
@@ -217,7 +252,7 @@ impl Table {
     }
 
     /// Returns a text of up to 2 kB, or a short one for a table with a change log.
-    fn pad(&self, value: i64) -> String {
+    pub(super) fn pad(&self, value: i64) -> String {
         let repeats_max =
             if matches!(self.usage, Usage::Series | Usage::Followed) { 3 } else { 127 };
         value.to_string().repeat(usize::try_from(value % repeats_max).unwrap_or(0))

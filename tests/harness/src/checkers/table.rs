@@ -39,7 +39,7 @@ pub enum RowChange {
 }
 
 /// The writes of one table since it last settled.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct TableHistory {
     writes: Vec<Write>,
     /// The indexes of each row's writes.
