@@ -9,7 +9,7 @@ use anyhow::{Context as _, Result, ensure};
 use harness::checkers::WriteOutcome;
 use harness::checkers::table::RowChange;
 use harness::commands::LIMIT;
-use harness::{Cluster, admin, place, wait};
+use harness::{Client, Cluster, admin, place, wait};
 
 use super::checks::{check_copy, check_restored, restore_keyspace};
 use super::load::Load;
@@ -45,7 +45,7 @@ impl Undo<'_> {
     /// The table's clients pause. To their model, the table was therefore never truncated.
     pub(super) fn truncate(mut self, table: &Table) -> Result<()> {
         let name = format!("app.{}", table.name);
-        self.load.wait_for_writes(table)?;
+        self.wait_for_writes(table)?;
         let _paused = table.pause();
         let number = self.make_mistake(&[format!("TRUNCATE {name}")])?;
         self.restore_dropped(number, &["--table", &name])?;
@@ -55,7 +55,7 @@ impl Undo<'_> {
     /// The clients keep writing, and continue with a new table of that name.
     pub(super) fn drop_table(mut self, table: &Table) -> Result<()> {
         let name = format!("app.{}", table.name);
-        self.load.wait_for_writes(table)?;
+        self.wait_for_writes(table)?;
         let began_us = tick();
         let deletion = table.history.lock().begin(&Table::all_keys(), RowChange::Delete, began_us);
         let statements = [vec![format!("DROP TABLE IF EXISTS {name}")], table.definitions()];
@@ -84,14 +84,14 @@ impl Undo<'_> {
         let store = has_object_store.then(|| directory.path());
         let older = retry(|| Backup::take(self.node, self.load, store))?;
         self.stop_victim(Outage::DuringMistake)?;
-        self.load.wait_for_writes(table)?;
+        self.wait_for_writes(table)?;
         let paused = table.pause();
         thread::sleep(MARGIN);
         let until_us = tick();
         thread::sleep(MARGIN);
         drop(paused);
         self.start_victim(Outage::DuringMistake)?;
-        self.load.wait_for_writes(table)?;
+        self.wait_for_writes(table)?;
         let later = retry(|| Backup::take(self.node, self.load, store))?;
         let until = format_time(until_us)?;
         let name = format!("app.{}", table.name);
@@ -133,6 +133,12 @@ impl Undo<'_> {
         }
         retry(|| command(self.node, &words))?;
         self.start_victim(Outage::DuringRestore)
+    }
+
+    /// The followed table gets no writes while its consumer is far behind.
+    fn wait_for_writes(&self, table: &Table) -> Result<()> {
+        self.load.follow_changes(&mut Client::connect(self.node)?)?;
+        self.load.wait_for_writes(table)
     }
 
     fn stop_victim(&mut self, now: Outage) -> Result<()> {

@@ -205,7 +205,7 @@ impl Model {
         }
     }
 
-    /// Rewrites the store beside batches and ingestions, which must not change what a snapshot sees.
+    /// Rewrites the store beside batches and ingestions. No open snapshot may change.
     /// A reclamation is left out, because it may uncover keys beside any compaction.
     fn rewrite_concurrently(&mut self, engine: &dyn Engine) {
         let mut changes = Vec::new();
