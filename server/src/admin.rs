@@ -28,6 +28,7 @@ mod authorization;
 mod backup;
 mod cancel;
 mod console;
+mod dropped;
 mod events;
 mod guard;
 mod hints;

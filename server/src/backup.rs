@@ -45,6 +45,7 @@
 //! actor per cluster, table and table epoch, so the target continues none of another table's.
 
 mod catalog;
+mod dropped;
 mod error;
 mod exports;
 mod files;
@@ -63,6 +64,7 @@ mod steps;
 mod take;
 mod uploads;
 
+pub use dropped::{DroppedError, DroppedTables};
 pub use error::BackupError;
 pub use manifest::PartError;
 pub use parts::{BackupPage, BackupParts, PartsError, PointInTime};

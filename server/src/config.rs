@@ -740,6 +740,9 @@ pub struct StoreConfig {
     pub reserve_bytes: ByteSize,
     /// The maximum number of writes queued for the commit loop. Further writes are refused.
     pub queue_max: u32,
+    /// How long the rows of truncated and dropped tables are kept.
+    #[serde(with = "units::duration")]
+    pub keep_dropped: Duration,
 }
 
 impl Default for StoreConfig {
@@ -751,6 +754,7 @@ impl Default for StoreConfig {
             commit_lanes: 0,
             reserve_bytes: ByteSize::mib(64),
             queue_max: 16_384,
+            keep_dropped: Duration::from_hours(24),
         }
     }
 }

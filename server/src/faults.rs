@@ -376,6 +376,14 @@ planted_bugs! {
     EndedNotCounted = "ended_not_counted",
     /// A restore to a time trusts a store that did not know of the log in the older backup.
     LogNotConfirmed = "log_not_confirmed",
+    /// A member without a record of dropped rows does not count as missing.
+    MissingNotCounted = "missing_not_counted",
+    /// A store that has gone back keeps and serves dropped rows.
+    KeepAfterRollback = "keep_after_rollback",
+    /// A page of dropped rows is served without a check of their record.
+    PageAfterEviction = "page_after_eviction",
+    /// Dropped rows stay on disk after a reform has undone their TRUNCATE.
+    KeepAfterReform = "keep_after_reform",
     /// The descent in a piece's Merkle tree skips the last child that differs.
     SkipSubtree = "skip_subtree",
     /// A replica counts as having a write that its relay has not delivered.

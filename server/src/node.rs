@@ -22,6 +22,6 @@ mod serve;
 mod table_epoch;
 
 pub use client_port::{InitPort, Initializer};
-pub use environment::{Environment, Order, Orders, Pace, Threads};
+pub use environment::{AdminCall, AdminServices, Environment, Order, Orders, Pace, Threads};
 pub use machine::memory_limit;
 pub use serve::{Ended, run, run_on};

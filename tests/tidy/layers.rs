@@ -53,7 +53,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     // Schema changes go through the register.
     ("front", &["coord", "register", "reports", "serial"]),
     // A backup copies the store directly. A restore sends rows as another replica would.
-    ("backup", &["coord", "peer", "replica", "register", "store"]),
+    ("backup", &["coord", "peer", "replica", "register", "reports", "store"]),
     // Moves and the recovery of a store establish Paxos terms.
     ("upkeep", &["membership", "peer", "replica", "register", "serial", "store"]),
     ("membership", &["peer", "replica", "register", "reports", "store"]),

@@ -111,6 +111,8 @@ pub use system::{
     RequestStats, RunningStatement, SizeEstimate, SlowQuery, StalenessStats, TableSize,
     is_gathered, is_system, records, views,
 };
-pub use system::{CallStats, ChangeLogStats, Measured, UsageStats, partition_key_text};
+pub use system::{
+    CallStats, ChangeLogStats, DroppedTableStats, Measured, UsageStats, partition_key_text,
+};
 pub use system::{CopyContent, CopyEntry, LocalCopy, NodeCopy, RowLookup};
 pub use view_filter::view_filter;

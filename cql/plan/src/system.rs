@@ -16,6 +16,7 @@ mod cluster;
 mod computed;
 mod conflicts;
 mod describe;
+mod dropped_tables;
 mod estimates;
 mod events;
 mod gathered;
@@ -49,6 +50,7 @@ pub use activity::{
 pub use change_logs::ChangeLogStats;
 pub use cluster::{CQL_VERSION, RELEASE_VERSION};
 pub use conflicts::{ConflictsOp, ConflictsRound};
+pub use dropped_tables::DroppedTableStats;
 pub use estimates::SizeEstimate;
 pub use events::ClusterEvent;
 pub use gathered::{NodeRows, is_gathered};
@@ -68,6 +70,7 @@ pub mod records {
         clients, disk_usage, memory, requests, settings, slow_queries, statements,
     };
     pub use crate::system::change_logs::change_logs;
+    pub use crate::system::dropped_tables::dropped_tables;
     pub use crate::system::estimates::{size_estimates, table_estimates};
     pub use crate::system::events::cluster_events;
     pub use crate::system::indexes::{built_indexes, indexes};
@@ -91,6 +94,7 @@ const TABLES: &[&[SystemTable]] = &[
     views::TABLES,
     activity::TABLES,
     change_logs::TABLES,
+    dropped_tables::TABLES,
     gathered::TABLES,
     events::TABLES,
     indexes::VIEWS,

@@ -18,8 +18,9 @@ use crate::auth::{Audit, Event};
 const REPEATED: [&str; 3] =
     ["/api/backup/export/read", "/api/backup/export/renew", "/api/backup/export/progress"];
 
-/// The request for each piece of a restore. Only its end is logged.
-const RESTORED_PIECE: &str = "/api/restore/rows";
+/// The requests for each piece of a restore. Only their ends are logged, and not their bodies,
+/// which have the keys of rows.
+const RESTORED_PIECES: [&str; 2] = ["/api/restore/rows", "/api/dropped/rows"];
 
 /// No handler accepts a longer JSON body.
 const JSON_BYTES_MAX: usize = 2 << 20;
@@ -52,7 +53,7 @@ impl<'a> AuditedCommand<'a> {
         let is_repeated = REPEATED.contains(&head.uri.path());
         let outcome = Some("unknown: the connection was closed first".to_owned());
         let target = target(head, body);
-        if !is_repeated && head.uri.path() != RESTORED_PIECE {
+        if !is_repeated && !RESTORED_PIECES.contains(&head.uri.path()) {
             audit.record_outcome(Event::AdminCommand, &actor, client, &target, Some("begun"));
         }
         Self { audit, actor, client, target, is_repeated, outcome }
@@ -87,7 +88,8 @@ impl Drop for AuditedCommand<'_> {
 pub(super) fn target(head: &Parts, body: &[u8]) -> String {
     let path = head.uri.path_and_query().map_or("", |it| it.as_str());
     let mut text = format!("admin port: {} {path}", head.method);
-    let json = if body.len() <= JSON_BYTES_MAX { body } else { &[] };
+    let is_shown = body.len() <= JSON_BYTES_MAX && !RESTORED_PIECES.contains(&head.uri.path());
+    let json = if is_shown { body } else { &[] };
     let is_plain = |text: &str| text.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'"');
     for (name, value) in serde_json::from_slice::<Map<_, _>>(json).unwrap_or_default() {
         // Writing to a string cannot fail.

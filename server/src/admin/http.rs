@@ -50,6 +50,7 @@ pub(super) fn router(state: AdminState, console: Console) -> Router {
         .merge(super::members::routes())
         .merge(super::replicas::routes())
         .merge(super::backup::routes())
+        .merge(super::dropped::routes())
         .merge(super::restore_roles::routes())
         .merge(super::secure::routes())
         .merge(super::sessions::routes())

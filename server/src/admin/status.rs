@@ -13,7 +13,7 @@ use super::guard::AllowedHosts;
 use super::moves;
 use super::outage::{outage, recovering_members};
 use crate::auth::{Audit, Clients, Logins, Security};
-use crate::backup::{Backups, Restore};
+use crate::backup::{Backups, DroppedTables, Restore};
 use crate::clock::{Clock, Random};
 use crate::cluster::{Cluster, NodeHistory, Phase, Skews};
 use crate::coord::{ClusterView, CoordCounters, Latencies};
@@ -77,6 +77,8 @@ pub struct AdminState {
     pub backups: Arc<Backups>,
     /// Restores rows from a backup.
     pub restore: Arc<Restore>,
+    /// Reads the rows of truncated and dropped tables.
+    pub dropped: Arc<DroppedTables>,
     /// TLS and the rules of admission, if the node has a secret.
     pub security: Option<Arc<Security>>,
     /// Checks passwords.

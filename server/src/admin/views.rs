@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use plan::{
-    ChangeLogStats, ClusterEvent, HintStats, IndexStats, RepairPair, RepairStats, TableSize,
+    ChangeLogStats, ClusterEvent, DroppedTableStats, HintStats, IndexStats, RepairPair,
+    RepairStats, TableSize,
 };
 use repair::completeness::CompletenessByPeer;
 use ring::HostId;
@@ -14,6 +15,7 @@ use schema::{IndexId, Table};
 use super::events::EventsReport;
 use super::hints::HintsReport;
 use super::repair_pairs::RootsReport;
+use crate::backup::DroppedTables;
 use crate::clock::Clock;
 use crate::cluster::Cluster;
 use crate::front::{Coverage, NodeViews, ViewFailure};
@@ -40,6 +42,8 @@ pub struct Views {
     pub moves: Arc<MoveProgress>,
     /// The anti-entropy service.
     pub anti_entropy: Arc<AntiEntropy>,
+    /// The rows of truncated and dropped tables.
+    pub dropped: Arc<DroppedTables>,
     /// The runtime for scans, which must not block a request thread.
     pub upkeep: tokio::runtime::Handle,
     /// The clock for handoff estimates.
@@ -161,6 +165,10 @@ impl NodeViews for Views {
             all.extend(table.views.iter().map(|view| stats(table, view.id, &view.name, None)));
         }
         all
+    }
+
+    async fn dropped_tables(&self) -> Result<Vec<DroppedTableStats>, ViewFailure> {
+        self.dropped.local_tables().await.ok_or(ViewFailure)
     }
 
     async fn change_logs(&self) -> Result<Vec<ChangeLogStats>, ViewFailure> {

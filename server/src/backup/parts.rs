@@ -25,7 +25,7 @@ use bytes::Bytes;
 use repair::cells::{Kind, Row, kind_of, merge_counted};
 use repair::version::{Actor, Siblings, rename_legacy_serial};
 use repair::{is_sound, renumber};
-use schema::{ClusterMetadata, ColumnIds, Conflict, KeyRange, Table};
+use schema::{ClusterMetadata, ColumnIds, KeyRange, Table};
 
 use self::until::ReplayedRows;
 use super::logged_rows::LoggedRows;
@@ -47,7 +47,7 @@ const PAGES_BYTES_MAX: usize = 48 << 20;
 const PAGES_MIN: u64 = 32;
 
 /// The length of the key prefix with the table id and table epoch, which a restore replaces.
-const TABLE_BYTES: usize = 8;
+pub(super) const TABLE_BYTES: usize = 8;
 
 /// Why a set of directories is not a usable backup.
 #[derive(Debug, thiserror::Error)]
@@ -311,17 +311,9 @@ impl BackupParts {
             copies.split_off(rest);
         }
         let source = Actor::serial(self.metadata.cluster_id, table.id.0, table.epoch);
-        let for_target = |mut row: Bytes| {
-            if !lives_on && table.conflict != Conflict::Lww {
-                row = rename_legacy_serial(row, source).ok()?;
-            }
-            match new_ids {
-                Some(new_ids) => renumber(&row, new_ids),
-                None => Some(row),
-            }
-        };
+        let form = TargetForm::new((!lives_on).then_some(source), new_ids);
         let merged = |(key, copies): (Bytes, Vec<(usize, Bytes)>)| {
-            let row = merged(&copies).and_then(|row| for_target(row).ok_or(copies[0].0));
+            let row = merged(&copies).and_then(|row| form.apply(row).ok_or(copies[0].0));
             let row = row.map_err(|at| PartsError::Row {
                 part: self.opened[at].folder.clone(),
                 table: table.full_name(),
@@ -329,12 +321,38 @@ impl BackupParts {
             Ok((key.slice(TABLE_BYTES..), row))
         };
         let mut rows: Vec<_> = copies.into_iter().map(merged).collect::<Result<_, PartsError>>()?;
-        if new_ids.is_some() {
-            // Nothing is left of a row that had only cells of dropped columns.
-            let unwritten = Row::default().encode();
-            rows.retain(|(_, row)| *row != unwritten);
-        }
+        rows.retain(|(_, row)| !form.is_unwritten(row));
         Ok(BackupPage { rows, rest: rest.map(|rest| rest.slice(TABLE_BYTES..)) })
+    }
+}
+
+/// Converts stored rows for the target table of a restore.
+pub(super) struct TargetForm<'a> {
+    /// The actor of the source's conditional writes, if the target is another table epoch.
+    source: Option<Actor>,
+    new_ids: Option<&'a ColumnIds>,
+    unwritten: Bytes,
+}
+
+impl<'a> TargetForm<'a> {
+    pub(super) fn new(source: Option<Actor>, new_ids: Option<&'a ColumnIds>) -> Self {
+        Self { source, new_ids, unwritten: Row::default().encode().into() }
+    }
+
+    /// Returns `None` if the row is damaged.
+    pub(super) fn apply(&self, mut row: Bytes) -> Option<Bytes> {
+        if let Some(source) = self.source.filter(|_| kind_of(&row) == Some(Kind::Siblings)) {
+            row = rename_legacy_serial(row, source).ok()?;
+        }
+        match self.new_ids {
+            Some(new_ids) => renumber(&row, new_ids),
+            None => Some(row),
+        }
+    }
+
+    /// Whether nothing is left of a converted row, because it had only cells of dropped columns.
+    pub(super) fn is_unwritten(&self, row: &Bytes) -> bool {
+        self.new_ids.is_some() && *row == self.unwritten
     }
 }
 

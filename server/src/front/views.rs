@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use plan::{
-    ChangeLogStats, ClusterEvent, ConflictsOp, HintStats, IndexStats, LocalRows, NodeQuery,
-    NodeTable, RepairPair, RepairStats, TableSize, records,
+    ChangeLogStats, ClusterEvent, ConflictsOp, DroppedTableStats, HintStats, IndexStats, LocalRows,
+    NodeQuery, NodeTable, RepairPair, RepairStats, TableSize, records,
 };
 use repair::completeness::CompletenessByPeer;
 use schema::{Order, Table};
@@ -49,6 +49,12 @@ pub trait NodeViews: fmt::Debug + Send + Sync {
 
     /// Returns the state of each secondary index and materialized view on this node.
     fn indexes(&self) -> Vec<IndexStats>;
+
+    /// Returns the truncated and dropped tables whose rows this node keeps, ordered by name.
+    ///
+    /// # Errors
+    /// [`ViewFailure`].
+    async fn dropped_tables(&self) -> Result<Vec<DroppedTableStats>, ViewFailure>;
 
     /// Returns this node's change log of each table with `cdc = true`, ordered by name.
     ///
@@ -133,6 +139,7 @@ impl Front {
             NodeTable::BuiltIndexes => records::built_indexes(&views.indexes()),
             NodeTable::BuiltViews => records::built_views(&views.indexes()),
             NodeTable::ChangeLogs => records::change_logs(&views.change_logs().await?),
+            NodeTable::DroppedTables => records::dropped_tables(&views.dropped_tables().await?),
             NodeTable::Settings => records::settings(&self.parts.config.settings()),
             // These tables have their own paths; see `conflicts` and `replica_rows`.
             NodeTable::Conflicts | NodeTable::Replicas => Vec::new(),

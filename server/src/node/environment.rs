@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use ring::StoreId;
 use schema::MetadataChange;
 use security::password::Cost;
@@ -19,10 +20,13 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use crate::auth::Credentials;
+use crate::backup::{DroppedTables, Restore};
 use crate::clock::{Clock, Random, SystemClock};
+use crate::cluster::Cluster;
 use crate::config::Config;
 use crate::coord::BATCH_DOTS_MAX;
 use crate::network::{Network, TcpNetwork};
+use crate::register::MetadataCache;
 use crate::replica::DiskPool;
 use crate::store::commit::{CommitFailure, CommitLoop};
 use crate::store::engine::Engine;
@@ -135,6 +139,44 @@ pub enum Order {
     Change(Box<MetadataChange>),
     /// Forces these stores to be the acceptors.
     Reform(Vec<StoreId>),
+    /// Does what a request to the admin port would do.
+    Call(AdminCall),
+}
+
+/// The services behind the admin port that a simulated operator uses.
+#[derive(Clone)]
+pub struct AdminServices {
+    /// Has the refused metadata.
+    pub cluster: Arc<Cluster>,
+    /// Adopts it.
+    pub metadata_cache: Arc<MetadataCache>,
+    /// Reads dropped rows.
+    pub dropped: Arc<DroppedTables>,
+    /// Restores them.
+    pub restore: Arc<Restore>,
+}
+
+/// A function that runs on the node.
+#[derive(Clone)]
+pub struct AdminCall(Arc<dyn Fn(AdminServices) -> BoxFuture<'static, ()> + Send + Sync>);
+
+impl AdminCall {
+    /// Wraps a function.
+    pub fn new(
+        call: impl Fn(AdminServices) -> BoxFuture<'static, ()> + Send + Sync + 'static,
+    ) -> Self {
+        Self(Arc::new(call))
+    }
+
+    pub(super) async fn run(self, services: AdminServices) {
+        (self.0)(services).await;
+    }
+}
+
+impl fmt::Debug for AdminCall {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("AdminCall")
+    }
 }
 
 /// The latency of a simulated disk, sampled once per group commit.

@@ -17,7 +17,7 @@ use super::environment::{Environment, Threads};
 use super::handler::PeerHandler;
 use super::introduction::NodeHandshake;
 use crate::admin::{AdminState, AllowedHosts, Views};
-use crate::backup::{BackupServiceParts, Backups, Restore, RestoreParts};
+use crate::backup::{BackupServiceParts, Backups, DroppedTables, Restore, RestoreParts};
 use crate::clock::{Clock, HybridClock, LEASE_US, Random};
 use crate::cluster::{Cluster, Phase, Skews};
 use crate::config::{ByteSize, Config, Machine, MemorySizes};
@@ -94,6 +94,7 @@ pub(super) struct NodeParts {
     pub(super) traces: Arc<Traces>,
     pub(super) moves: Arc<MoveProgress>,
     pub(super) reports: Arc<Reports>,
+    pub(super) dropped: Arc<DroppedTables>,
     /// Notified when this node is no longer a member.
     pub(super) gone: Arc<DepartureState>,
 }
@@ -126,6 +127,7 @@ impl NodeParts {
         let pool = Arc::new(pool.with_large_rows(&memory, threads.heavy()));
         let peers = Peers { cluster: cluster.clone(), pool: pool.clone(), clock: clock.clone() };
         let metadata_cache = MetadataCache::new(peers.clone(), commits.clone(), random.clone());
+        let metadata_cache = metadata_cache.keeping_dropped(!config.store.keep_dropped.is_zero());
         let metadata_cache = Arc::new(metadata_cache.with_faults(faults));
         let replica = replica(&config, &engine, &commits, &threads).with_memory(memory);
         let replica = Arc::new(replica.behind(fence.clone()));
@@ -170,10 +172,12 @@ impl NodeParts {
             proposals = proposals.voting_as(commits.store_identity().retired());
         });
         let reclaimer = Reclaimer::new(job_context.clone(), Arc::clone(&witness), config.gc.age);
+        let reports = Arc::new(Reports::new(peers.clone()));
         let parts = Self {
             reclaimer: Arc::new(reclaimer),
             rewriter: rewriter(&engine, &commits, &threads)?,
-            reports: Arc::new(Reports::new(peers.clone())),
+            dropped: dropped_tables(&config, &job_context, &reports),
+            reports,
             clock,
             write_clock,
             announced_bound_us: start.announced_us,
@@ -240,6 +244,7 @@ impl NodeParts {
     /// The source of the `system_views` tables.
     fn views(&self) -> Arc<Views> {
         let views = Views {
+            dropped: Arc::clone(&self.dropped),
             moves: Arc::clone(&self.moves),
             upkeep: self.threads.upkeep(),
             replica: Arc::clone(&self.replica),
@@ -320,7 +325,7 @@ impl NodeParts {
     }
 
     /// Restores rows from backups.
-    fn restore(&self) -> Restore {
+    pub(super) fn restore(&self) -> Restore {
         Restore::new(RestoreParts {
             cluster: Arc::clone(&self.cluster),
             proposals: Arc::clone(&self.proposals),
@@ -455,6 +460,7 @@ impl NodeParts {
             version: self.version,
             backups,
             restore: Arc::new(self.restore()),
+            dropped: Arc::clone(&self.dropped),
             security: self.auth.security.clone(),
             logins: Arc::clone(&self.auth.logins),
             clients: Arc::clone(&self.auth.clients),
@@ -601,6 +607,22 @@ fn job_context(coordinator: &Coordinator, peers: Peers) -> JobContext {
         random: coordinator.random.clone(),
         faults: coordinator.faults,
     }
+}
+
+fn dropped_tables(
+    config: &Config,
+    node: &JobContext,
+    reports: &Arc<Reports>,
+) -> Arc<DroppedTables> {
+    let dropped = DroppedTables {
+        cluster: Arc::clone(&node.cluster),
+        replica: Arc::clone(&node.replica),
+        reports: Arc::clone(reports),
+        clock: Arc::clone(&node.clock),
+        keep: config.store.keep_dropped,
+        faults: node.faults,
+    };
+    dropped.register()
 }
 
 fn scrub(engine: &Arc<dyn Engine>, clock: &Arc<dyn Clock>, threads: &Threads) -> Arc<Scrub> {

@@ -13,7 +13,7 @@ use tokio::time::{sleep, timeout, timeout_at};
 
 use super::auth_parts::credentials;
 use super::client_port::{ClientPort, Initializer};
-use super::environment::{CommitLoopHandle, Environment, Order, Orders, Threads};
+use super::environment::{AdminServices, CommitLoopHandle, Environment, Order, Orders, Threads};
 use super::files::Files;
 use super::jobs::Jobs;
 use super::machine::{node_name, size_store};
@@ -366,9 +366,8 @@ impl NodeParts {
         let write_clock = Arc::clone(&self.write_clock);
         let (commits, cluster) = (self.commits.clone(), Arc::clone(&self.cluster));
         jobs.start("clock bound", upkeep::clock_bound::keep(write_clock, commits, cluster));
-        let (cluster, engine) = (Arc::clone(&self.cluster), Arc::clone(&self.engine));
-        let dropped_rows =
-            DroppedRows { cluster, engine, garbage: Arc::clone(self.replica.garbage()) };
+        let keep = self.config.store.keep_dropped;
+        let dropped_rows = DroppedRows { node: self.job_context.clone(), keep };
         jobs.start_on(&bulk, "dropped rows", dropped_rows.run_as_member(Arc::clone(&self.phase)));
         let handoff = self.handoff();
         jobs.start("handoff", async move { handoff.run().await });
@@ -409,7 +408,13 @@ impl NodeParts {
         }
         if let Threads::None { orders, .. } = &self.threads {
             let (proposals, clock) = (Arc::clone(&self.proposals), Arc::clone(&self.clock));
-            jobs.start("orders", execute(proposals, clock, orders.clone()));
+            let services = AdminServices {
+                cluster: Arc::clone(&self.cluster),
+                metadata_cache: Arc::clone(&self.metadata_cache),
+                dropped: Arc::clone(&self.dropped),
+                restore: Arc::new(self.restore()),
+            };
+            jobs.start("orders", execute(proposals, services, clock, orders.clone()));
         }
         let sessions = Arc::clone(&backups);
         jobs.start("backup timeouts", async move { sessions.expire_sessions().await });
@@ -490,8 +495,13 @@ impl NodeParts {
     }
 }
 
-/// Proposes the metadata changes that operators request.
-async fn execute(proposals: Arc<Proposals>, clock: Arc<dyn Clock>, mut orders: Orders) {
+/// Executes the commands of operators.
+async fn execute(
+    proposals: Arc<Proposals>,
+    services: AdminServices,
+    clock: Arc<dyn Clock>,
+    mut orders: Orders,
+) {
     orders.mark_unchanged();
     while orders.changed().await.is_ok() {
         let order = orders.borrow_and_update().clone();
@@ -499,6 +509,10 @@ async fn execute(proposals: Arc<Proposals>, clock: Arc<dyn Clock>, mut orders: O
         let outcome = match order {
             Some(Order::Change(change)) => proposals.propose(*change, deadline).await,
             Some(Order::Reform(stores)) => proposals.reform(&stores, deadline).await,
+            Some(Order::Call(call)) => {
+                call.run(services.clone()).await;
+                continue;
+            }
             None => continue,
         };
         if let Err(error) = outcome {

@@ -20,10 +20,12 @@ use schema::{ClusterMetadata, EpochState, KeyspaceEntry, Snapshot, Table};
 
 use super::MetadataCache;
 use super::acceptor::AcceptedGeneration;
+use super::kept_tables::KeptTables;
 use crate::cluster::{Objection, RefusedMetadata};
 use crate::faults::plant;
 use crate::peer::{Call, Class, PeerAnswer, PeerRequest, Target};
 use crate::store::commit::CommitError;
+use crate::store::records::dropped::ForgetDropped;
 
 /// The timeout of each request for a confirmation.
 const CONFIRM_WAIT: Duration = Duration::from_secs(1);
@@ -96,6 +98,23 @@ impl MetadataCache {
         Ok(())
     }
 
+    /// Gives up all dropped rows if `next` may undo their statements. The rows between two undone
+    /// truncations would otherwise return with the next TRUNCATE.
+    pub(super) async fn give_up_dropped_rows(
+        &self,
+        kept: &KeptTables,
+        known: &Snapshot,
+        next: &Snapshot,
+    ) -> Result<(), CommitError> {
+        plant!(self.faults, KeepAfterReform, return Ok(()));
+        if !may_lack_changes(&known.value, &next.value) {
+            return Ok(());
+        }
+        let forgotten = self.commits.commit(ForgetDropped::of_table(None)).await?;
+        let deleted = forgotten.and_then(|_| kept.delete_revived(known, next));
+        deleted.map_err(|source| CommitError::Failed { source })
+    }
+
     /// Whether `value` registers a twin in place of its original. Copies of most seeds can choose
     /// such a value among themselves.
     async fn moves_running_member(&self, value: &ClusterMetadata) -> bool {
@@ -156,11 +175,11 @@ impl MetadataCache {
 }
 
 /// Whether `next` may lack a change that `known` has.
-pub(super) fn may_lack_changes(known: &Snapshot, next: &Snapshot) -> bool {
-    match next.value.changes.lineage(&known.value.changes) {
+pub(super) fn may_lack_changes(known: &ClusterMetadata, next: &ClusterMetadata) -> bool {
+    match next.changes.lineage(&known.changes) {
         Lineage::Descends => false,
         Lineage::Diverged => true,
-        Lineage::Unknown => known.value.version().generation != next.value.version().generation,
+        Lineage::Unknown => known.version().generation != next.version().generation,
     }
 }
 
@@ -177,7 +196,7 @@ fn undoes_removal(known: &Snapshot, next: &Snapshot, me: HostId) -> bool {
             has_ended || before.is_some_and(|it| !it.placement.replicas(partition).contains(&me))
         })
     };
-    may_lack_changes(known, next) && next.keyspaces.iter().any(is_affected)
+    may_lack_changes(&known.value, &next.value) && next.keyspaces.iter().any(is_affected)
 }
 
 /// Compares a newer value with the known one, for the node `me` with `store`. A confirmation

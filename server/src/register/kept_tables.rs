@@ -24,7 +24,7 @@ use super::LoadError;
 use super::adoption::may_lack_changes;
 use crate::peer::{decode, encode};
 use crate::store::engine::{Batch, Durability, Engine, EngineError, Family};
-use crate::store::occupied::occupied_tables;
+use crate::store::occupied::{occupied_tables, remove_table_epoch};
 
 const KEPT: &[u8] = b"kept/1";
 const SUPERSEDED: &[u8] = b"superseded/";
@@ -73,7 +73,7 @@ impl KeptTables {
 
     /// Prepares the store for the replacement of `known` with `next`.
     pub(super) fn follow(&self, known: &Snapshot, next: &Snapshot) -> Result<(), EngineError> {
-        if !may_lack_changes(known, next) {
+        if !may_lack_changes(&known.value, &next.value) {
             // A TRUNCATE can reach the table epoch of a lost TRUNCATE. The table must be empty then.
             return self.delete(|table| !table.is_in(known) && table.is_in(next));
         }
@@ -92,6 +92,24 @@ impl KeptTables {
             batch.put(Family::Register, table.superseded_key(), known.value.encode());
         }
         self.store(&mut tables, lacking, batch)
+    }
+
+    /// Deletes the rows of the table epochs that have ended in `known`, but not in `next`.
+    pub(super) fn delete_revived(
+        &self,
+        known: &Snapshot,
+        next: &Snapshot,
+    ) -> Result<(), EngineError> {
+        for table_epoch in occupied_tables(self.engine.as_ref())? {
+            let has_ended = |snapshot: &Snapshot| {
+                snapshot.epoch_state(TableId(table_epoch.table), table_epoch.epoch)
+                    == EpochState::Ended
+            };
+            if has_ended(known) && !has_ended(next) {
+                remove_table_epoch(self.engine.as_ref(), table_epoch)?;
+            }
+        }
+        Ok(())
     }
 
     /// Keeps the rows that neither `known` nor `next` accounts for, if `store` has voted for `next`
@@ -129,10 +147,7 @@ impl KeptTables {
             tables.iter().cloned().partition(is_selected);
         let mut batch = Batch::default();
         for table in deleted {
-            let range = table.table_epoch().range();
-            self.engine.remove_range(Family::Derived, &range)?;
-            self.engine.remove_range(Family::Rows, &range)?;
-            self.engine.maintenance().reclaim_range(Family::Rows, &range)?;
+            remove_table_epoch(self.engine.as_ref(), table.table_epoch())?;
             if rest.iter().all(|other| other.metadata_epoch != table.metadata_epoch) {
                 batch.delete(Family::Register, table.superseded_key());
             }

@@ -22,6 +22,7 @@ use ring::register::{RegisterValue, Version};
 use schema::{ClusterMetadata, DecodeError, EncodedMetadata, KeyRange, Order, Snapshot};
 use tokio::time::{Instant, timeout_at};
 
+use super::adoption::may_lack_changes;
 use super::delta::{Deltas, MetadataRequest};
 use super::kept_tables::KeptTables;
 use super::spare_copy::{self, SPARE};
@@ -30,6 +31,7 @@ use crate::faults::Faults;
 use crate::peer::{Peers, Target};
 use crate::store::commit::{CommitError, CommitHandle, Mutation, WriteTxn};
 use crate::store::engine::{Engine, EngineError, Family};
+use crate::store::records::dropped::{DroppedRecords, ForgetDropped};
 
 /// The key of the newest chosen value. A restore reads it from the backups of all releases.
 pub(crate) const CHOSEN: &[u8] = b"chosen";
@@ -76,6 +78,8 @@ pub struct MetadataCache {
     pub(super) faults: Faults,
     pub(super) random: Random,
     deltas: Deltas,
+    /// Whether the store records the table epochs that end, and so keeps their rows.
+    keeps_dropped: bool,
     /// Set by [`Self::load`].
     kept: OnceLock<KeptTables>,
     /// The number of background fetches in a row that have timed out.
@@ -98,6 +102,7 @@ impl MetadataCache {
             faults: Faults::NONE,
             random,
             deltas,
+            keeps_dropped: false,
             kept: OnceLock::new(),
             fetch_timeouts: AtomicU32::default(),
             refused_epoch: AtomicU64::default(),
@@ -109,6 +114,12 @@ impl MetadataCache {
     #[must_use]
     pub fn with_faults(self, faults: Faults) -> Self {
         Self { faults, ..self }
+    }
+
+    /// Sets whether the rows of truncated and dropped tables are kept.
+    #[must_use]
+    pub fn keeping_dropped(self, keeps_dropped: bool) -> Self {
+        Self { keeps_dropped, ..self }
     }
 
     /// Returns the recent values against which messages are compressed.
@@ -182,6 +193,7 @@ impl MetadataCache {
             let failed = |source| CommitError::Failed { source };
             if let Some(known) = &known {
                 self.fence_if_rows_are_gone(known, &snapshot).await?;
+                self.give_up_dropped_rows(kept, known, &snapshot).await?;
                 kept.follow(known, &snapshot).map_err(failed)?;
             }
             let store = self.commits.store_identity().store;
@@ -189,8 +201,11 @@ impl MetadataCache {
             snapshot.kept = kept.table_epochs();
         }
         let has_spare = spare_copy::is_alone(&value);
-        let value = EncodedMetadata::from(&value);
-        self.commits.commit(Learn { value: value.clone(), has_spare }).await?;
+        let new = value;
+        let value = EncodedMetadata::from(&new);
+        let now_us = self.peers.clock.wall_us();
+        let step = self.keeps_dropped.then(|| Step { known: known.clone(), new, now_us });
+        self.commits.commit(Learn { value: value.clone(), has_spare, step }).await?;
         if has_spare && let Some((kept, known)) = self.kept.get().zip(known) {
             let engine = kept.engine.as_ref();
             spare_copy::protect_new_columns(engine, &known.value.schema, &snapshot.value.schema);
@@ -303,6 +318,32 @@ impl MetadataCache {
 struct Learn {
     value: EncodedMetadata,
     has_spare: bool,
+    /// Set if the store keeps dropped rows.
+    step: Option<Step>,
+}
+
+/// What the record of dropped rows needs. The values are decoded outside the commit loop.
+struct Step {
+    known: Option<Arc<Snapshot>>,
+    new: ClusterMetadata,
+    now_us: i64,
+}
+
+impl Step {
+    /// Records the table epochs of the `stored` value that the new one ends.
+    fn record(&self, txn: &mut WriteTxn<'_>, stored: &EncodedMetadata) {
+        let known = self.known.as_deref().map(|known| &known.value);
+        let known = known.filter(|known| known.version() == stored.version());
+        // A concurrent call has stored another value.
+        let decoded =
+            known.is_none().then(|| ClusterMetadata::decode(stored.bytes()).ok()).flatten();
+        let Some(old) = known.or(decoded.as_ref()) else { return };
+        if may_lack_changes(old, &self.new) {
+            _ = ForgetDropped::of_table(None).run(txn);
+        } else {
+            DroppedRecords::add(txn, old, &self.new, self.now_us);
+        }
+    }
 }
 
 impl Mutation for Learn {
@@ -319,8 +360,11 @@ impl Mutation for Learn {
     fn run(self, txn: &mut WriteTxn<'_>) {
         let known = txn.get(Family::Register, CHOSEN).ok().flatten();
         let known = known.and_then(|bytes| EncodedMetadata::new(bytes).ok());
-        if known.is_some_and(|known| known.version() >= self.value.version()) {
+        if known.as_ref().is_some_and(|known| known.version() >= self.value.version()) {
             return;
+        }
+        if let Some((step, known)) = self.step.zip(known) {
+            step.record(txn, &known);
         }
         let bytes = self.value.bytes().clone();
         let digest: [u8; 32] = blake3::hash(&bytes).into();

@@ -213,6 +213,8 @@ pub struct Space {
     pub free_bytes: u64,
     /// The size of its disk.
     pub disk_bytes: u64,
+    /// The free space below which [`Engine::room`] fails.
+    pub reserved_bytes: u64,
 }
 
 /// The callback for each row of a scan. Returns whether to continue.

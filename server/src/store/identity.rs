@@ -25,6 +25,7 @@ use schema::KeyRange;
 use super::directory::Directory;
 use super::engine::{Batch, Durability, Engine, EngineError, Family, Recovery};
 use super::records::declared::{self, Declaration};
+use super::records::dropped::DroppedRecords;
 use super::records::old_copy::OldCopy;
 use super::records::{lone_writes, recovered, suspect_ranges};
 use super::runs::{RunStart, Runs};
@@ -332,6 +333,7 @@ impl Identity {
             batch.delete(Family::Local, super::journal::TRUST);
             super::legacy::delete_saved_journal(&mut batch);
         }
+        DroppedRecords::resume(engine, counter, &mut batch)?;
         let identity = Self { files, current, counter, runs, is_closed: start.drops_old_rows };
         identity.persist(engine, current, batch)?;
         Ok(identity)
@@ -340,6 +342,11 @@ impl Identity {
     /// The store's current identity.
     pub fn store_identity(&self) -> StoreIdentity {
         self.current
+    }
+
+    /// The number of starts, including this one.
+    pub fn start_counter(&self) -> u64 {
+        self.counter
     }
 
     /// The store's runs.

@@ -1,4 +1,4 @@
-//! Finds the tables that have rows in a store, without a scan.
+//! Finds and removes the table epochs that have rows in a store, without a scan.
 
 use std::collections::BTreeSet;
 
@@ -22,4 +22,18 @@ pub(crate) fn occupied_tables(engine: &dyn Engine) -> Result<BTreeSet<TableEpoch
         };
     }
     Ok(found)
+}
+
+/// Deletes all rows of a table epoch durably, and frees their files.
+pub(crate) fn remove_table_epoch(
+    engine: &dyn Engine,
+    table_epoch: TableEpoch,
+) -> Result<(), EngineError> {
+    let range = table_epoch.range();
+    // The confirmations of its tombstones go first, because only rows lead to it after a crash.
+    if !engine.rows(Family::Derived, &range, Order::Forward, 1)?.is_empty() {
+        engine.remove_range(Family::Derived, &range)?;
+    }
+    engine.remove_range(Family::Rows, &range)?;
+    engine.maintenance().reclaim_range(Family::Rows, &range)
 }

@@ -3,6 +3,7 @@
 pub mod clock_bound;
 pub mod copy_mark;
 pub mod declared;
+pub mod dropped;
 pub mod exchanged;
 pub mod joined;
 pub mod lone_writes;

@@ -421,6 +421,7 @@ impl Maintenance for RocksEngine {
             used_bytes,
             free_bytes: free_bytes(&self.path)?,
             disk_bytes: disk_bytes(&self.path)?,
+            reserved_bytes: self.options.reserve_bytes.saturating_add(self.compaction_bytes()),
         })
     }
 

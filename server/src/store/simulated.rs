@@ -384,7 +384,7 @@ impl Maintenance for MemoryEngine {
         let rows = state.visible.iter().flatten();
         let used_bytes = rows.map(|(key, value)| (key.len() + value.len()) as u64).sum();
         let free_bytes = if state.faults.room == Room::Ample { u64::MAX } else { 0 };
-        Ok(Space { used_bytes, free_bytes, disk_bytes: u64::MAX })
+        Ok(Space { used_bytes, free_bytes, disk_bytes: u64::MAX, reserved_bytes: 1 })
     }
 
     fn is_congested(&self) -> bool {

@@ -102,6 +102,8 @@ pub enum NodeTable {
     Nodes,
     /// `system_views.change_logs`.
     ChangeLogs,
+    /// `system_views.dropped_tables`.
+    DroppedTables,
     /// `system_views.events`.
     Events,
     /// `system_views.hints`.

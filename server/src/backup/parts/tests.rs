@@ -2,6 +2,7 @@
 
 use repair::logged::{BatchId, LoggedBatch, LoggedWrite};
 use ring::StoreId;
+use schema::Conflict;
 use schema::testing::founded;
 use types::Consistency;
 

@@ -75,6 +75,10 @@ impl NodeViews for NoViews {
         Vec::new()
     }
 
+    async fn dropped_tables(&self) -> Result<Vec<plan::DroppedTableStats>, ViewFailure> {
+        Ok(Vec::new())
+    }
+
     async fn change_logs(&self) -> Result<Vec<plan::ChangeLogStats>, ViewFailure> {
         Ok(Vec::new())
     }

@@ -195,6 +195,11 @@ impl WriteTxn<'_> {
         self.stamping.current.store
     }
 
+    /// The number of the store's starts, including this one.
+    pub fn start_counter(&self) -> u64 {
+        self.identity.lock().start_counter()
+    }
+
     /// Whether the store may vote. After a restart, a peer must first confirm the store.
     pub fn is_confirmed(&self) -> bool {
         self.stamping.current.is_confirmed

@@ -26,6 +26,12 @@ pub fn recovered_store(engine: &dyn Engine) -> Result<Option<StoreId>, EngineErr
     Ok(engine.get(Family::Local, KEY)?.as_deref().and_then(decode))
 }
 
+/// Whether the record names the current store.
+pub(super) fn is_recovered(txn: &WriteTxn<'_>) -> bool {
+    let record = txn.get(Family::Local, KEY).ok().flatten();
+    record.as_deref().and_then(decode) == Some(txn.store())
+}
+
 /// Records that a store has recovered its rows, unless the store id has changed meanwhile.
 #[derive(Debug)]
 pub struct NoteRecovered(pub StoreId);

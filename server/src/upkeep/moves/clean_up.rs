@@ -10,7 +10,7 @@ use anyhow::{Context as _, Result, ensure};
 use futures::future::try_join_all;
 use futures::{StreamExt, stream};
 use ring::{HostId, PartitionId};
-use schema::{KeyRange, Snapshot, Table};
+use schema::{EpochState, KeyRange, Snapshot, Table};
 use tokio::sync::MutexGuard;
 
 use super::Moves;
@@ -142,6 +142,9 @@ impl Moves {
         let removing = self.removing.lock().await;
         // The ring partition may have been assigned back to this node meanwhile.
         let now = self.snapshot().context("this node is no longer a member")?;
+        // The owners may have given up their copies, and these rows can still undo the statement.
+        let has_ended = now.epoch_state(table.id, table.epoch) == EpochState::Ended;
+        ensure!(!has_ended, "the table was truncated or dropped");
         let is_foreign = self.inputs(&now, &alive).is_foreign(&table.keyspace, partition);
         ensure!(is_foreign, "the partition is moving back to this node");
         self.streaming.note_removal(&table.keyspace, partition);

@@ -1,35 +1,45 @@
 //! Removes the rows of dropped and truncated tables from disk in the background.
 //!
+//! The rows stay while they have a [record](crate::store::records::dropped), so that their statement
+//! can be undone. `retention` deletes only records, and the sweep then deletes the rows.
+//!
 //! The keys of one table epoch are contiguous. Finding a table epoch therefore takes one seek, and
 //! removing it takes one range deletion. A write that was in flight when its table epoch ended is
-//! removed by a later round.
+//! removed by a later sweep.
 //!
 //! Invariant: a table epoch is removed only if this node's chosen metadata says that it has ended.
 //! An unknown table epoch belongs to newer metadata and is kept.
 
+mod eviction;
+mod retention;
+
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use schema::{EpochState, Order, Snapshot, TableEpoch, TableId};
+use schema::{EpochState, Snapshot, TableEpoch, TableId};
 
-use crate::cluster::{Cluster, Phase};
-use crate::replica::Garbage;
+use self::retention::Retention;
+use crate::cluster::Phase;
 use crate::store::engine::{Engine, EngineError, Family};
-use crate::store::occupied::occupied_tables;
+use crate::store::occupied::{occupied_tables, remove_table_epoch};
+use crate::store::records::dropped::DroppedRecords;
 use crate::store::records::old_copy::is_in_doubt;
+use crate::upkeep::JobContext;
 
-/// The interval between rounds while the metadata does not change.
-const PAUSE: Duration = Duration::from_mins(5);
+/// The interval between checks of the records, and of the free space if there are any.
+const PAUSE: Duration = Duration::from_secs(1);
+
+/// The interval between sweeps while neither the metadata nor the records change.
+const SWEEP_PAUSE: Duration = Duration::from_mins(5);
 
 /// Removes the rows of ended table epochs.
 pub struct DroppedRows {
-    /// The metadata that says which table epochs have ended.
-    pub cluster: Arc<Cluster>,
-    /// The storage engine.
-    pub engine: Arc<dyn Engine>,
-    /// Learns which ranges to compact.
-    pub garbage: Arc<Garbage>,
+    /// The shared parts of this node.
+    pub node: JobContext,
+    /// How long their records stay.
+    pub keep: Duration,
 }
 
 impl DroppedRows {
@@ -43,65 +53,90 @@ impl DroppedRows {
     }
 
     async fn run(&self) {
-        let mut epochs = self.cluster.watch_epoch();
+        let JobContext { cluster, clock, replica, .. } = &self.node;
+        let engine = replica.engine().as_ref();
+        let mut retention = Retention::new(&self.node, self.keep);
+        let mut epochs = cluster.watch_epoch();
+        let mut sweeps_at = clock.now();
+        let mut spared = BTreeSet::new();
         loop {
-            epochs.mark_unchanged();
-            if let Some(snapshot) = self.cluster.snapshot()
-                && !is_in_doubt(self.engine.as_ref())
-            {
-                match sweep(self.engine.as_ref(), &snapshot) {
-                    Ok(table_epochs) if table_epochs.is_empty() => {}
-                    Ok(table_epochs) => {
-                        for range in table_epochs.iter().map(|it| it.range()) {
-                            self.garbage.add_emptied(Family::Rows, range.clone());
-                            self.garbage.add_emptied(Family::Derived, range);
-                        }
-                        tracing::info!(
-                            ?table_epochs,
-                            "removed data of dropped or truncated tables"
-                        );
-                    }
-                    Err(error) => tracing::warn!(
-                        %error,
-                        "could not remove data of dropped or truncated tables"
-                    ),
+            if !is_in_doubt(engine) {
+                if let Err(error) = retention.apply(&self.node).await {
+                    tracing::debug!(%error, "could not give up dropped rows, will retry");
+                }
+                let recorded = recorded(engine).unwrap_or_default();
+                if clock.now() >= sweeps_at || recorded != spared {
+                    self.sweep_and_log();
+                    spared = recorded;
+                    sweeps_at = clock.now() + SWEEP_PAUSE;
                 }
             }
-            // A metadata change and a timeout both start the next round.
-            let _ = tokio::time::timeout(PAUSE, epochs.changed()).await;
+            if tokio::time::timeout(PAUSE, epochs.changed()).await.is_ok() {
+                sweeps_at = clock.now();
+            }
+        }
+    }
+
+    fn sweep_and_log(&self) {
+        let Some(snapshot) = self.node.cluster.snapshot() else { return };
+        let garbage = self.node.replica.garbage();
+        match sweep(self.node.replica.engine().as_ref(), &snapshot) {
+            Ok(table_epochs) if table_epochs.is_empty() => {}
+            Ok(table_epochs) => {
+                for range in table_epochs.iter().map(|table_epoch| table_epoch.range()) {
+                    garbage.add_emptied(Family::Rows, range.clone());
+                    garbage.add_emptied(Family::Derived, range);
+                }
+                tracing::info!(?table_epochs, "removed data of dropped or truncated tables");
+            }
+            Err(error) => {
+                tracing::warn!(%error, "could not remove data of dropped or truncated tables");
+            }
         }
     }
 }
 
-/// Removes the rows of every table epoch that has ended according to `snapshot`, and returns those
-/// table epochs.
+/// Returns the table epochs that have ended according to `snapshot`, and have rows but no record.
+///
+/// # Errors
+/// The disk cannot be read.
+pub fn unswept(engine: &dyn Engine, snapshot: &Snapshot) -> Result<Vec<TableEpoch>, EngineError> {
+    // A record is on disk before its snapshot is installed, so none is missed.
+    let recorded = recorded(engine)?;
+    let mut ended = Vec::from_iter(occupied_tables(engine)?.difference(&recorded).copied());
+    ended.retain(|own| snapshot.epoch_state(TableId(own.table), own.epoch) == EpochState::Ended);
+    Ok(ended)
+}
+
+fn recorded(engine: &dyn Engine) -> Result<BTreeSet<TableEpoch>, EngineError> {
+    Ok(DroppedRecords::load(engine)?.map(|stored| stored.table_epochs()).unwrap_or_default())
+}
+
+/// Removes the rows of the [`unswept`] table epochs, and returns those.
 ///
 /// # Errors
 /// An engine error. The table epochs found before the error stay removed.
 fn sweep(engine: &dyn Engine, snapshot: &Snapshot) -> Result<Vec<TableEpoch>, EngineError> {
-    let mut ended = Vec::from_iter(occupied_tables(engine)?);
-    ended.retain(|it| snapshot.epoch_state(TableId(it.table), it.epoch) == EpochState::Ended);
-    for range in ended.iter().map(|table_epoch| table_epoch.range()) {
-        // The confirmations of its tombstones go first, because only rows bring a later round here.
-        if !engine.rows(Family::Derived, &range, Order::Forward, 1)?.is_empty() {
-            engine.remove_range(Family::Derived, &range)?;
-        }
-        engine.remove_range(Family::Rows, &range)?;
-        engine.maintenance().reclaim_range(Family::Rows, &range)?;
-    }
+    let ended = unswept(engine, snapshot)?;
+    ended.iter().try_for_each(|table_epoch| remove_table_epoch(engine, *table_epoch))?;
     Ok(ended)
 }
 
 #[cfg(test)]
 mod tests {
     use ring::register::ChangeId;
-    use schema::testing::{after, create_table, drop_table};
-    use schema::{ClusterMetadata, KeyRange};
+    use schema::testing::{after, create_keyspace, create_table, drop_table, founded, host};
+    use schema::{ClusterMetadata, KeyRange, Order};
 
     use super::*;
-    use crate::fixture::{cluster_of, truncate_table, with_table};
+    use crate::clock::{Clock as _, ManualClock};
+    use crate::durations::signed_micros;
+    use crate::fixture::{
+        WAIT, cluster_of, job_context, mutation, open_store, running_replica, truncate_table,
+        with_table,
+    };
     use crate::store::engine::{Batch, Durability};
-    use crate::store::simulated::MemoryDisk;
+    use crate::store::simulated::{MemoryDisk, Room};
 
     /// Table 0 was dropped, and table 1 is at table epoch 1.
     fn value() -> ClusterMetadata {
@@ -159,34 +194,74 @@ mod tests {
         }
     }
 
-    #[tokio::test]
-    async fn newer_metadata_starts_a_round_immediately() {
-        let engine: Arc<dyn Engine> = Arc::new(MemoryDisk::new().open());
-        put(engine.as_ref(), 1, 1);
-        let value = value();
-        let cluster = cluster_of(schema::testing::host(1), value.clone());
-        let worker = DroppedRows {
-            cluster: Arc::clone(&cluster),
-            engine: Arc::clone(&engine),
-            garbage: Arc::default(),
-        };
-        let news = async {
-            tokio::task::yield_now().await;
-            assert_eq!(
-                table_epochs(engine.as_ref()),
-                [(1, 1)],
-                "a round keeps the current table epoch"
-            );
-            let truncated = truncate_table().apply(&value, ChangeId(9)).unwrap();
-            cluster.install(Snapshot::new(truncated).unwrap());
-            while !table_epochs(engine.as_ref()).is_empty() {
-                tokio::task::yield_now().await;
-            }
-        };
+    const KEEP: Duration = Duration::from_hours(1);
+
+    /// A lone node with rows in its table.
+    fn node(disk: &MemoryDisk, clock: &Arc<ManualClock>) -> JobContext {
+        let value = after(founded(1), &[create_keyspace("app", 1), create_table(false)]);
+        let replica = Arc::new(running_replica(open_store(disk, 1)));
+        put(replica.engine().as_ref(), 0, 0);
+        job_context(&cluster_of(host(1), value), replica, clock.clone())
+    }
+
+    /// Truncates the table. With `dropped_us`, the store records that first.
+    async fn truncate(node: &JobContext, dropped_us: Option<i64>) {
+        let old = node.cluster.snapshot().unwrap().value.clone();
+        let new = truncate_table().apply(&old, ChangeId(9)).unwrap();
+        let snapshot = Snapshot::new(new.clone()).unwrap();
+        if let Some(dropped_us) = dropped_us {
+            let record = mutation(move |txn| DroppedRecords::add(txn, &old, &new, dropped_us));
+            node.replica.commits().commit(record).await.unwrap();
+        }
+        node.cluster.install(snapshot);
+    }
+
+    async fn beside_job(node: &JobContext, test: impl Future<Output = ()>) {
+        let job = DroppedRows { node: node.clone(), keep: KEEP };
         tokio::select! {
             biased;
-            () = worker.run() => panic!("the task never returns"),
-            ended = tokio::time::timeout(PAUSE / 10, news) => ended.unwrap(),
+            () = job.run() => panic!("the task never returns"),
+            ended = tokio::time::timeout(WAIT, test) => ended.unwrap(),
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn newer_metadata_starts_a_sweep_immediately() {
+        let node = node(&MemoryDisk::new(), &Arc::default());
+        let engine = node.replica.engine().as_ref();
+        let test = async {
+            tokio::task::yield_now().await;
+            assert_eq!(table_epochs(engine), [(0, 0)], "a sweep keeps the current table epoch");
+            truncate(&node, None).await;
+            tokio::time::sleep(PAUSE / 10).await;
+            assert_eq!(table_epochs(engine), []);
+        };
+        beside_job(&node, test).await;
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn recorded_rows_stay_until_their_time_has_passed_or_the_disk_is_full() {
+        for cause in ["age", "age with a clock that was ahead", "full disk"] {
+            let disk = MemoryDisk::new();
+            let clock = Arc::new(ManualClock::default());
+            let node = node(&disk, &clock);
+            let engine = node.replica.engine().as_ref();
+            let start_us = clock.wall_us();
+            let test = async {
+                let is_ahead = cause.ends_with("ahead");
+                truncate(&node, Some(if is_ahead { i64::MAX } else { start_us })).await;
+                clock.set_wall_us(start_us + 2 * signed_micros(KEEP));
+                tokio::time::sleep(PAUSE * 2).await;
+                assert_eq!(table_epochs(engine), [(0, 0)], "a jump of the clock ends nothing");
+                match cause {
+                    "age" => clock.advance(KEEP / 2),
+                    "full disk" => disk.set_room(Room::ReserveOnly),
+                    _ => clock.advance(KEEP),
+                }
+                tokio::time::sleep(PAUSE * 2).await;
+                assert_eq!(table_epochs(engine), [], "{cause}");
+            };
+            beside_job(&node, test).await;
         }
     }
 }
