@@ -14,7 +14,7 @@ use server::auth::Credentials;
 use server::clock::{Clock, Random};
 use server::config::{ByteSize, Config, Machine};
 use server::faults::Fault;
-use server::node::{Environment, Order, Pace, Threads, run_on};
+use server::node::{AdminCall, Environment, Order, Pace, Threads, run_on};
 use server::store::identity::{OldRows, declare_rollback};
 use server::store::open_in_memory;
 use server::store::simulated::{MemoryDisk, Room};
@@ -342,6 +342,11 @@ impl Host {
     /// Makes the node propose a metadata change, if it is running.
     pub(crate) fn order(&self, change: MetadataChange) {
         self.orders.send_replace(Some(Order::Change(Box::new(change))));
+    }
+
+    /// Runs a function on the node, if it is running.
+    pub(crate) fn call(&self, call: AdminCall) {
+        self.orders.send_replace(Some(Order::Call(call)));
     }
 
     /// Runs `starling seed reform` on the node, if it is running.

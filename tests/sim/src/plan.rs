@@ -51,6 +51,7 @@
 //! Those from 9 000 001 run [`Scenario::SickDisk`].
 //! Those from 10 000 001 run [`Scenario::WriteClock`].
 //! Those from 11 000 001 run [`Scenario::WithoutContext`].
+//! Those from 12 000 001 undo a TRUNCATE or DROP; see [`DroppedFocus`].
 //! Those from 13 000 001 restore a table to a time; see [`UntilFocus`].
 
 use std::time::Duration;
@@ -62,8 +63,8 @@ use crate::conditional::Focus;
 use crate::host::NODES;
 use crate::indexed::{FIRST_VIEW_SEED, IndexFocus};
 use crate::scenarios::{
-    ConditionalScenario, ExpiryFocus, PURGE_AGE, ROLLBACK_PURGE_AGE, RollbackFocus, Scenario,
-    StaleStamp, TwinFocus, UntilFocus, WITHOUT_CONTEXT_SEEDS,
+    ConditionalScenario, DroppedFocus, ExpiryFocus, PURGE_AGE, ROLLBACK_PURGE_AGE, RollbackFocus,
+    Scenario, StaleStamp, TwinFocus, UntilFocus, WITHOUT_CONTEXT_SEEDS,
 };
 use crate::tables::Table;
 
@@ -103,6 +104,8 @@ pub(crate) enum Plan {
     Expiry(ExpiryFocus),
     /// Copies of data directories that run beside a live cluster.
     Twins(TwinFocus),
+    /// Restores of dropped rows.
+    Dropped(DroppedFocus),
     /// Restores to a time, from copies of the disks.
     Until(UntilFocus),
 }
@@ -123,6 +126,9 @@ pub(crate) enum MoveCause {
 impl Plan {
     /// The plan of a seed.
     pub(crate) fn of(seed: u64) -> Self {
+        if let Some(focus) = DroppedFocus::of(seed) {
+            return Self::Dropped(focus);
+        }
         if let Some(focus) = UntilFocus::of(seed) {
             return Self::Until(focus);
         }
@@ -276,6 +282,7 @@ impl Plan {
                 | Self::Rollbacks(_)
                 | Self::Twins(_)
         ) || matches!(self, Self::Expiry(focus) if focus.is_scripted())
+            || matches!(self, Self::Dropped(focus) if focus.is_scripted())
             || matches!(self, Self::Until(focus) if focus.is_scripted())
     }
 
@@ -317,6 +324,7 @@ impl Plan {
                 | Scenario::ClientOrder,
             ) => 0,
             Self::Moves => 60,
+            Self::Dropped(focus) => 6 * u32::from(focus == DroppedFocus::Moves),
             Self::Until(focus) => 4 * u32::from(focus == UntilFocus::Moves),
             Self::Expiry(focus) => 4 * u32::from(focus == ExpiryFocus::Moves),
             Self::Conditional(Focus::Factors | Focus::Weights | Focus::Members)
@@ -370,6 +378,7 @@ impl Plan {
             | Self::Conditional(Focus::Purges) => Some(PURGE_AGE),
             Self::Rollbacks(RollbackFocus::BeforePurge) => Some(ROLLBACK_PURGE_AGE),
             Self::Expiry(_) => Some(Duration::from_hours(2)),
+            Self::Dropped(focus) => focus.purge_age(),
             Self::Until(focus) => Some(focus.purge_age()),
             _ => None,
         }

@@ -125,6 +125,7 @@ fn simulate(options: &Options, record: &Tracer) -> Result<RunStats> {
         Plan::Changes(focus) => sim.client(writer::ADDRESS, changes::lead(seed, focus, testbed)),
         Plan::Expiry(focus) => sim.client(writer::ADDRESS, focus.lead(testbed)),
         Plan::Twins(focus) => sim.client(writer::ADDRESS, focus.lead(testbed)),
+        Plan::Dropped(focus) => sim.client(writer::ADDRESS, focus.lead(seed, testbed)),
         Plan::Until(focus) => {
             let faults = planted.map_or(Faults::NONE, Faults::only);
             sim.client(writer::ADDRESS, focus.lead(seed, faults, testbed));

@@ -14,6 +14,7 @@ mod clock_ahead;
 mod conditional;
 mod crossing_clients;
 mod dead_cells;
+mod dropped;
 mod dropped_and_back;
 mod emptied_replica;
 mod ended_logs;
@@ -119,6 +120,7 @@ const FIRST_KEY: usize = 100;
 const NO_ROLES: NotReached = NotReached("a ring with suitable replica sets");
 
 pub(crate) use self::conditional::ConditionalScenario;
+pub(crate) use self::dropped::DroppedFocus;
 pub(crate) use self::ended_logs::EndedLogs;
 pub(crate) use self::expiry::{ExpiryFocus, WAIT_MIN};
 pub(crate) use self::purged::PURGE_AGE;

@@ -29,6 +29,7 @@ const TWINS: Seeds = Seeds { first: 7_000_001, all: 48 };
 const STAMPS: Seeds = Seeds { first: 8_000_001, all: 16 };
 const WRITE_CLOCKS: Seeds = Seeds { first: 10_000_001, all: 6 };
 const WITHOUT_CONTEXT: Seeds = Seeds { first: 11_000_001, all: 8 };
+const DROPPED: Seeds = Seeds { first: 12_000_001, all: 14 };
 const UNTIL: Seeds = Seeds { first: 13_000_001, all: 14 };
 
 /// Default number of rows in the staleness experiment. `STALENESS_ROWS` overrides it.
@@ -129,6 +130,11 @@ fn timestamps_neither_freeze_nor_stay_ahead() -> Result<()> {
 #[test]
 fn a_statement_without_a_context_has_its_whole_effect_or_none() -> Result<()> {
     WITHOUT_CONTEXT.check_all()
+}
+
+#[test]
+fn a_truncate_or_drop_is_undone() -> Result<()> {
+    DROPPED.check_all()
 }
 
 #[test]
