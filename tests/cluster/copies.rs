@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 use harness::cluster::{Builder, READY_LIMIT, settle, settle_true};
 use harness::commands::command_on;
 use harness::{Advice, Cluster, Consistency, Node, admin, log, place};
@@ -111,7 +111,9 @@ fn a_reform_of_old_metadata_needs_consent_and_loses_no_row() -> Result<()> {
     cluster.node(0).client()?.run("INSERT INTO app.lost (k) VALUES (1)")?;
     let removals =
         |node: &Node| node.log().map(|log| log.matches("removed data of dropped").count());
-    settle("the rows to go", || (removals(cluster.node(0))? == 1).then_some(()).context("none"))?;
+    let mut client = cluster.node(0).client()?;
+    let dropped = "SELECT number FROM system_views.dropped_tables";
+    settle_true("the node to know of the DROP", || Ok(client.rows(dropped)?.count() == 1))?;
     cluster.kill_all()?;
     cluster.node(2).start()?;
     reform(&cluster, 2)?;
@@ -146,7 +148,8 @@ fn a_reform_of_old_metadata_needs_consent_and_loses_no_row() -> Result<()> {
     restore.fill("KEYSPACE.TABLE", "app.lost").on(refuser).follow()?;
 
     cluster.wait_problem("(app.lost)")?;
-    assert_eq!(removals(cluster.node(0))?, 1);
+    assert_eq!(removals(cluster.node(0))?, 0);
+    assert_eq!(cluster.node(0).client()?.rows(dropped)?.count(), 0, "the reform has undone it");
     cluster.advice(0, "seed discard")?.follow()?;
     ensure!(!cluster.problems()?.contains("app.lost"));
     cluster.expect_rows("SELECT k FROM app.old", [1])?;

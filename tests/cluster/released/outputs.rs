@@ -25,7 +25,8 @@ const PINNED: &str = include_str!("../../data/outputs.txt");
 const NOT_JSON: &str = "/ /live /ready /metrics /console/{*path} /api/backup/export/read \
                         /api/backup/export/renew /api/backup/export/release \
                         /api/backup/export/succeeded /api/backup/export/failed \
-                        /api/restore/roles/check /api/restore/ended";
+                        /api/restore/roles/check /api/restore/ended \
+                        /api/dropped/metadata /api/dropped/rows";
 
 /// The routes whose response this test gets from the command that prints it.
 const PRINTED_BY_COMMANDS: &str = "/api/members/leave /api/members/remove /api/members/stay \
@@ -35,7 +36,8 @@ const PRINTED_BY_COMMANDS: &str = "/api/members/leave /api/members/remove /api/m
 
 /// The routes whose response only a command reads. Other tests run those commands.
 const READ_BY_COMMANDS: &str = "/api/backup/export/upload /api/backup/export/progress /api/restore/roles \
-    /api/restore/tables/check /api/restore/roles/grant /api/seed/adopt /api/seed/discard";
+    /api/restore/tables/check /api/restore/roles/grant /api/seed/adopt /api/seed/discard \
+    /api/dropped/delete";
 
 /// The statements other than `SELECT *` that return rows with fixed columns.
 const STATEMENTS: [&str; 6] = [

@@ -60,6 +60,7 @@ fn probes_are_open_looking_needs_a_grant_and_changing_needs_a_superuser() -> Res
         "GET /api/view/cluster_hints",
         "GET /api/hints?cluster=true",
         "GET /api/repair/pairs",
+        "GET /api/dropped",
     ];
     let change = "POST /api/secure/reset-admin";
     for (credentials, may_look, may_change) in [

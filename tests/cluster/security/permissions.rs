@@ -55,6 +55,7 @@ const OF_DATA: &[(&str, &[&str])] = &[
     ("SELECT * FROM system_auth.roles", &["SELECT"]),
     ("SELECT * FROM system_views.slow_queries", &["SELECT"]),
     ("SELECT * FROM system_views.conflicts", &["SELECT"]),
+    ("SELECT * FROM system_views.dropped_tables", &["SELECT"]),
     ("SELECT * FROM system_views.cluster_change_logs", &["SELECT"]),
     ("SELECT * FROM system_views.cluster_clients", &["SELECT"]),
     ("SELECT * FROM system_views.cluster_conflicts", &["SELECT"]),

@@ -4,7 +4,7 @@
 //! have its rows, and all others would send rows that are not due yet. Each store also names its
 //! next key. A round therefore skips empty ring partitions, and the stores without rows in its own.
 //!
-//! Invariant: a round merges only the keys below every store's next key, so it has all their copies.
+//! Invariant: a round merges only the keys below every store's next key, so it has all copies.
 
 use std::time::Duration;
 
@@ -196,7 +196,8 @@ mod tests {
                     cursors[at].next = rest.next().map(|(next, _)| next);
                     fetched.push((at, page));
                 }
-                merge_round(&mut cursors, fetched, &TargetForm::new(None, None), &mut rows).unwrap();
+                let form = TargetForm::new(None, None);
+                merge_round(&mut cursors, fetched, &form, &mut rows).unwrap();
             }
             let mut newest = BTreeMap::new();
             for (own, time) in stores.iter().flat_map(|(stored, _)| stored) {

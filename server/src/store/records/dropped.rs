@@ -1,4 +1,4 @@
-//! Records the ended table epochs whose rows a store keeps, so that a TRUNCATE or DROP can be undone.
+//! Records the ended table epochs whose rows a store keeps, for undoing a TRUNCATE or DROP.
 //!
 //! `register/metadata_cache` writes a record, `upkeep/reclaim/dropped_rows` deletes it and then its
 //! rows, and `backup/dropped` reads the rows.

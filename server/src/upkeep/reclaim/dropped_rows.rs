@@ -1,7 +1,7 @@
 //! Removes the rows of dropped and truncated tables from disk in the background.
 //!
-//! The rows stay while they have a [record](crate::store::records::dropped), so that their statement
-//! can be undone. `retention` deletes only records, and the sweep then deletes the rows.
+//! The rows stay while they have a [record](crate::store::records::dropped), so that their
+//! statement can be undone. `retention` deletes only records, and the sweep then deletes the rows.
 //!
 //! The keys of one table epoch are contiguous. Finding a table epoch therefore takes one seek, and
 //! removing it takes one range deletion. A write that was in flight when its table epoch ended is

@@ -1,5 +1,5 @@
-//! The runs that undo a TRUNCATE or DROP, as `starling restore --dropped` does. Their seeds start at
-//! [`FIRST_SEED`], and rotate through the kinds of table.
+//! The runs that undo a TRUNCATE or DROP, as `starling restore --dropped` does. Their seeds start
+//! at [`FIRST_SEED`], and rotate through the kinds of table.
 //!
 //! Clients write each row once, and delete some. If no member is missing, the restored table must
 //! have each write and each delete that was acknowledged before the statement.
