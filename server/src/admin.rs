@@ -12,6 +12,7 @@
 //!      /api/seed/discard {}
 //!      /api/cancel       {"id": statement}
 //!      /api/repair       {"table": "k.t", "preview": bool}
+//!      /api/erase        {"table": [keyspace, table]}         GET shows its progress
 //!      /api/members/leave, remove, stay
 //!                        {"node": host id or address, "dry_run": bool, "accept_loss": bool}
 //!      /api/backup, /api/backup/…, /api/restore/…             see `admin/backup`
@@ -29,6 +30,7 @@ mod backup;
 mod cancel;
 mod console;
 mod dropped;
+mod erase;
 mod events;
 mod guard;
 mod hints;

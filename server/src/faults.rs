@@ -390,6 +390,14 @@ planted_bugs! {
     TrustRelay = "trust_relay",
     /// A stand-in of another data center counts at a local level.
     CountRemoteStandIn = "count_remote_stand_in",
+    /// An erasure does not repair, so a replica that has missed a deletion keeps the value.
+    EraseWithoutRepair = "erase_without_repair",
+    /// An erasure leaves the values that only a range tombstone covers.
+    EraseSkipsRanges = "erase_skips_ranges",
+    /// An erasure drops only those expired values that a visit drops.
+    EraseKeepsSmallValues = "erase_keeps_small_values",
+    /// An erasure trims the change logs first, although its repair logs stale values.
+    TrimBeforeVisits = "trim_before_visits",
 }
 
 /// The set of faults that a node has.

@@ -9,7 +9,7 @@ const GROUPS: [(&str, &[&str]); 7] = [
     ("Basic commands", &["playground", "shell", "serve"]),
     ("Client commands", &["lock", "changes", "bench"]),
     ("Monitoring commands", &["status", "ring", "hints", "view", "cancel"]),
-    ("Data commands", &["backup", "restore", "import", "repair", "rolled-back", "clone"]),
+    ("Data commands", &["backup", "restore", "import", "repair", "erase", "rolled-back", "clone"]),
     ("Membership commands", &["leave", "remove", "stay", "seed"]),
     ("Security commands", &["secret", "secure", "sessions"]),
     ("Installation commands", &["completions", "man"]),
@@ -35,6 +35,8 @@ starling restore --from s3://backups/shop --table shop.carts --into shop.old_car
 starling restore s3://backups/shop --until 2027-01-05T14:04:00Z --table shop.carts --into shop.old
 starling import --from 10.0.1.1 --keyspace shop --dry-run
 starling repair --table shop.carts --dry-run --wait
+starling erase --force --table shop.customers
+starling erase --status
 starling rolled-back /var/lib/starling
 starling clone plan /var/lib/starling --node 10.0.0.1=10.9.0.1 --seed 10.9.0.1 --output staging.plan
 starling clone apply /var/lib/starling --plan staging.plan

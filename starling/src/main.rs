@@ -19,9 +19,9 @@ use clap::error::ErrorKind;
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use shell::{Exit, PlaygroundArgs, ShellArgs};
 use tools::{
-    BackupArgs, BenchArgs, CancelArgs, ChangesArgs, HintsArgs, ImportArgs, LeaveArgs, LockArgs,
-    RemoveArgs, RepairArgs, RestoreArgs, RingArgs, SecretArgs, SecureArgs, SeedArgs, SessionsArgs,
-    StatusArgs, StayArgs, ViewArgs,
+    BackupArgs, BenchArgs, CancelArgs, ChangesArgs, EraseArgs, HintsArgs, ImportArgs, LeaveArgs,
+    LockArgs, RemoveArgs, RepairArgs, RestoreArgs, RingArgs, SecretArgs, SecureArgs, SeedArgs,
+    SessionsArgs, StatusArgs, StayArgs, ViewArgs,
 };
 
 use clone::CloneArgs;
@@ -77,6 +77,8 @@ enum Command {
     Cancel(CancelArgs),
     /// Run anti-entropy repair between a node and the other replicas now.
     Repair(RepairArgs),
+    /// Remove deleted, overwritten, expired and dropped values from the disks of all nodes.
+    Erase(EraseArgs),
     /// Back up all nodes into an object store, a tar archive or a directory. Also manages backups.
     Backup(BackupArgs),
     /// Restore a backup, or a part of it, into any cluster.
@@ -134,6 +136,7 @@ fn main() -> ExitCode {
         Command::View(args) => tools::view(&args),
         Command::Cancel(args) => tools::cancel(&args),
         Command::Repair(args) => tools::repair(&args),
+        Command::Erase(args) => tools::erase(&args),
         Command::Backup(args) => tools::backup(&args),
         Command::Restore(args) => restore::restore(&args),
         Command::RolledBack(args) => rolled_back::rolled_back(&args),

@@ -55,7 +55,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     // A backup copies the store directly. A restore sends rows as another replica would.
     ("backup", &["coord", "peer", "replica", "register", "reports", "store"]),
     // Moves and the recovery of a store establish Paxos terms.
-    ("upkeep", &["membership", "peer", "replica", "register", "serial", "store"]),
+    ("upkeep", &["membership", "peer", "replica", "register", "reports", "serial", "store"]),
     ("membership", &["peer", "replica", "register", "reports", "store"]),
     ("serial", &["coord", "peer", "register", "replica"]),
     ("coord", &["peer", "replica", "register"]),

@@ -7,6 +7,7 @@ mod advice;
 mod backup;
 mod cancel;
 mod cpu;
+mod erase;
 mod hints;
 mod http;
 mod members;
@@ -38,6 +39,7 @@ pub(crate) use secure::cut_off_by;
 
 pub use backup::{BackupArgs, backup};
 pub use cancel::{CancelArgs, cancel};
+pub use erase::{EraseArgs, erase};
 pub use hints::{HintsArgs, hints};
 pub use members::{LeaveArgs, RemoveArgs, StayArgs, leave, remove, stay};
 pub use repair::{RepairArgs, repair};

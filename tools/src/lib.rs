@@ -16,7 +16,7 @@ pub use admin::{
     StoredRows, UnreadableBackup, ViewArgs, backup, cancel, hints, leave, remove,
     remove_abandoned_restores, repair, restore, ring, secure, seed, status, stay, view,
 };
-pub use admin::{SessionsArgs, sessions};
+pub use admin::{EraseArgs, SessionsArgs, erase, sessions};
 pub use bench::{BenchArgs, bench};
 pub use changes::{ChangesArgs, changes};
 pub use import::{ImportArgs, import};

@@ -5,6 +5,7 @@
 
 mod backup;
 mod dropped;
+mod erase;
 mod hints;
 mod members;
 mod repair;
@@ -22,6 +23,7 @@ pub use dropped::{
     DeleteDroppedRequest, DeletedDropped, DroppedMetadataRequest, DroppedPage, DroppedRowsRequest,
     DroppedStatement, DroppedStatements, DroppedTable,
 };
+pub use erase::{EraseRequest, EraseStarted, EraseStatus, Erasure, NodeErasure};
 pub use hints::{ClusterHints, HintTarget, Hints, HintsResponse};
 pub use members::{
     AdoptMetadata, MemberPlan, MemberRequest, MembershipPlan, ReformSeeds, ReplaceSeed, SetSeeds,

@@ -47,6 +47,7 @@ pub(super) fn router(state: AdminState, console: Console) -> Router {
         .route("/api/seed/discard", post(discard_kept_tables))
         .merge(super::repair::routes(&state))
         .merge(console.routes())
+        .merge(super::erase::routes())
         .merge(super::members::routes())
         .merge(super::replicas::routes())
         .merge(super::backup::routes())

@@ -30,6 +30,7 @@ use crate::store::records::old_copy::DropProgress;
 use crate::upkeep::anti_entropy::AntiEntropy;
 use crate::upkeep::handoff::HandOffProgress;
 use crate::upkeep::moves::MoveProgress;
+use crate::upkeep::reclaim::erase::Eraser;
 use crate::upkeep::reclaim::schedule::Reclaimer;
 
 /// The node components that the admin handlers use.
@@ -55,6 +56,8 @@ pub struct AdminState {
     pub skews: Arc<Skews>,
     /// The coordinator's counters.
     pub coordination: Arc<CoordCounters>,
+    /// Begins erasures, and knows their progress.
+    pub eraser: Arc<Eraser>,
     /// The progress of hinted handoff.
     pub handoff: Arc<HandOffProgress>,
     /// Purges tombstones.

@@ -51,6 +51,12 @@ impl SlowQueries {
 }
 
 impl Front {
+    /// Empties the slow query log and the traces, whose statements may have values.
+    pub fn forget_statements(&self) {
+        self.slow.0.lock().queries.clear();
+        self.parts.traces.clear();
+    }
+
     /// Adds a request to the log if it was slow.
     pub(super) fn note_slow(&self, took: Duration, request: &InFlightRequest) {
         if took >= self.parts.config.traces.slow {

@@ -30,6 +30,7 @@ use crate::register::MetadataCache;
 use crate::replica::DiskPool;
 use crate::store::commit::{CommitFailure, CommitLoop};
 use crate::store::engine::Engine;
+use crate::upkeep::reclaim::erase::Eraser;
 
 /// Time, randomness, network, credentials and threads.
 #[derive(Debug)]
@@ -154,6 +155,8 @@ pub struct AdminServices {
     pub dropped: Arc<DroppedTables>,
     /// Restores them.
     pub restore: Arc<Restore>,
+    /// Begins erasures.
+    pub eraser: Arc<Eraser>,
 }
 
 /// A function that runs on the node.

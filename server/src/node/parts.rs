@@ -48,6 +48,7 @@ use crate::upkeep::index::IndexWorker;
 use crate::upkeep::moves::{DepartureState, MoveProgress, Moves, PastReports};
 use crate::upkeep::pass::Pass;
 use crate::upkeep::reclaim::change_logs::LogRetention;
+use crate::upkeep::reclaim::erase::{Eraser, EraserParts};
 use crate::upkeep::reclaim::schedule::Reclaimer;
 use crate::upkeep::rewrite::Rewriter;
 use crate::upkeep::scrub::Scrub;
@@ -355,6 +356,19 @@ impl NodeParts {
         }
     }
 
+    pub(super) fn eraser(&self, front: &Arc<Front>) -> Arc<Eraser> {
+        let front = Arc::clone(front);
+        Eraser::new(EraserParts {
+            node: self.job_context.clone(),
+            reports: Arc::clone(&self.reports),
+            anti_entropy: Arc::clone(&self.anti_entropy),
+            reclaimer: Arc::clone(&self.reclaimer),
+            rewriter: Arc::clone(&self.rewriter),
+            metadata_cache: Arc::clone(&self.metadata_cache),
+            forget_statements: Box::new(move || front.forget_statements()),
+        })
+    }
+
     pub(super) fn log_retention(&self) -> LogRetention {
         LogRetention { node: self.job_context.clone(), limits: self.config.cdc.clone() }
     }
@@ -437,7 +451,12 @@ impl NodeParts {
         }
     }
 
-    pub(super) fn admin(&self, front: &Arc<Front>, backups: Arc<Backups>) -> AdminState {
+    pub(super) fn admin(
+        &self,
+        front: &Arc<Front>,
+        backups: Arc<Backups>,
+        eraser: Arc<Eraser>,
+    ) -> AdminState {
         AdminState {
             clock: Arc::clone(&self.clock),
             cluster: Arc::clone(&self.cluster),
@@ -459,6 +478,7 @@ impl NodeParts {
             front: Arc::clone(front),
             version: self.version,
             backups,
+            eraser,
             restore: Arc::new(self.restore()),
             dropped: Arc::clone(&self.dropped),
             security: self.auth.security.clone(),

@@ -383,6 +383,9 @@ impl NodeParts {
         let (peers, proposals) = (self.peers.clone(), Arc::clone(&self.proposals));
         jobs.start("waits", upkeep::waits::keep(peers, proposals, self.config.gc.clone()));
         jobs.start_on(&bulk, "daily pass", self.pass().run());
+        let eraser = self.eraser(front);
+        let erasures = Arc::clone(&eraser);
+        jobs.start_on(&bulk, "erase", async move { erasures.run().await });
         let rewriter = Arc::clone(&self.rewriter);
         jobs.start_on(&bulk, "rewrite", async move { rewriter.run().await });
         let receipt_age = self.config.counters.receipt_age;
@@ -413,6 +416,7 @@ impl NodeParts {
                 metadata_cache: Arc::clone(&self.metadata_cache),
                 dropped: Arc::clone(&self.dropped),
                 restore: Arc::new(self.restore()),
+                eraser: Arc::clone(&eraser),
             };
             jobs.start("orders", execute(proposals, services, clock, orders.clone()));
         }
@@ -421,7 +425,7 @@ impl NodeParts {
         if let Some(port) = listeners.admin {
             let exports = Arc::clone(&backups);
             jobs.start("backup exports", async move { exports.expire_exports().await });
-            let admin = self.admin(front, backups);
+            let admin = self.admin(front, backups, eraser);
             let console = admin::Console::new(&admin, self.config.admin_bind().port());
             jobs.start("console samples", console.clone().keep_samples());
             let address = advertised(&self.config, self.config.internode.port).to_string();

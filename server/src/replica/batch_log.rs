@@ -324,6 +324,11 @@ impl BatchLog {
         self.state.kept.lock().waiting.is_empty()
     }
 
+    /// Returns the ids of the pending batches.
+    pub fn pending(&self) -> BTreeSet<BatchId> {
+        self.state.kept.lock().waiting.keys().copied().collect()
+    }
+
     /// Counts the pending batches.
     pub fn waiting(&self) -> BatchesWaiting {
         let kept = self.state.kept.lock();

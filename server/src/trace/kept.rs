@@ -134,6 +134,11 @@ impl Traces {
         sessions.iter().cloned().collect()
     }
 
+    /// Deletes all traces.
+    pub fn clear(&self) {
+        self.sessions.lock().clear();
+    }
+
     fn forget(&self, sessions: &mut VecDeque<Arc<TracedSession>>, now: Instant) {
         let TraceLimits { sessions_max, bytes_max, age_max } = self.limits;
         let mut bytes: usize = sessions.iter().map(|session| session.bytes()).sum();

@@ -20,6 +20,7 @@
 
 mod answer;
 mod empty;
+mod erase;
 mod fenced;
 mod history;
 mod kept_trees;

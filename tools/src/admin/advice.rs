@@ -10,6 +10,7 @@ use super::DEFAULT_HOST;
 /// The commands that contact a node and that messages advise.
 const WITH_HOST: &[&str] = &[
     "backup",
+    "erase",
     "leave",
     "remove",
     "repair",

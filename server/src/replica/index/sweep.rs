@@ -17,7 +17,7 @@ use super::{IndexError, ReplicaIndexes};
 use crate::replica::bulk::REMOVE_COST;
 use crate::replica::yield_between_rows;
 use crate::store::commit::{BuildIndex, CleanIndex};
-use crate::store::engine::Family;
+use crate::store::engine::{Engine, EngineError, Family};
 use crate::store::index::entry::{self, Entry};
 use crate::store::index::{LocalIndex, Progress, RowCheck, SweepStart};
 
@@ -81,6 +81,17 @@ impl Sweep {
         let sample_stride = SAMPLE_STRIDE.max((index.counts.entries() / SAMPLE_MAX) | 1);
         let stride = if is_thorough || is_small { 1 } else { sample_stride };
         Self { rest: entry::range(index.id()), index, stride, start, seen: 0, stale: 0 }
+    }
+
+    /// Starts a thorough sweep that ends at the entry which is the last one now. Writes of ascending
+    /// values therefore cannot keep it running.
+    pub fn of_existing(index: Arc<LocalIndex>, engine: &dyn Engine) -> Result<Self, EngineError> {
+        let mut sweep = Self::new(index, true);
+        if let Some((last, _)) = engine.rows(Family::Derived, &sweep.rest, Order::Reverse, 1)?.pop()
+        {
+            sweep.rest = sweep.rest.through(&last, Order::Forward);
+        }
+        Ok(sweep)
     }
 }
 

@@ -305,12 +305,7 @@ impl PurgeTask<'_> {
     /// Writes the deletion of the covering range tombstone into each row, on all replicas.
     async fn fold(&self, covered: Vec<CoveredRow>, survey: &mut Survey) -> Result<(), Blocked> {
         survey.forecast.add(Garbage::Deleted, covered.len() as u64);
-        let operand = |(key, deletion)| {
-            let mut row = Row::default();
-            row.delete(deletion);
-            (key, Bytes::from(row.encode()))
-        };
-        self.write_to_all(covered.into_iter().map(operand).collect()).await
+        self.write_to_all(covered.into_iter().map(deletion_of).collect()).await
     }
 
     /// Merges tombstones into the rows of all replicas.
@@ -386,6 +381,13 @@ impl JobContext {
         }
         members.len() == 1
     }
+}
+
+/// Returns the write that gives a covered row the deletion of its range tombstone.
+pub(super) fn deletion_of((key, timestamp): CoveredRow) -> (Bytes, Bytes) {
+    let mut row = Row::default();
+    row.delete(timestamp);
+    (key, Bytes::from(row.encode()))
 }
 
 /// Returns the stretches that are sent as a whole, with one list for each request.
