@@ -53,6 +53,7 @@
 //! Those from 11 000 001 run [`Scenario::WithoutContext`].
 //! Those from 12 000 001 undo a TRUNCATE or DROP; see [`DroppedFocus`].
 //! Those from 13 000 001 restore a table to a time; see [`UntilFocus`].
+//! Those from 14 000 001 run [`Scenario::Erase`].
 
 use std::time::Duration;
 
@@ -63,8 +64,8 @@ use crate::conditional::Focus;
 use crate::host::NODES;
 use crate::indexed::{FIRST_VIEW_SEED, IndexFocus};
 use crate::scenarios::{
-    ConditionalScenario, DroppedFocus, ExpiryFocus, PURGE_AGE, ROLLBACK_PURGE_AGE, RollbackFocus,
-    Scenario, StaleStamp, TwinFocus, UntilFocus, WITHOUT_CONTEXT_SEEDS,
+    ConditionalScenario, DroppedFocus, ERASE_SEEDS, ExpiryFocus, PURGE_AGE, ROLLBACK_PURGE_AGE,
+    RollbackFocus, Scenario, StaleStamp, TwinFocus, UntilFocus, WITHOUT_CONTEXT_SEEDS,
 };
 use crate::tables::Table;
 
@@ -143,6 +144,9 @@ impl Plan {
         }
         if (10_000_001..=11_000_000).contains(&seed) {
             return Self::Scenario(Scenario::WriteClock);
+        }
+        if ERASE_SEEDS.contains(&seed) {
+            return Self::Scenario(Scenario::Erase);
         }
         if WITHOUT_CONTEXT_SEEDS.contains(&seed) {
             return Self::Scenario(Scenario::WithoutContext);
@@ -229,6 +233,7 @@ impl Plan {
     /// Whether replicas store no hints.
     pub(crate) fn forgets_hints(self, seed: u64) -> bool {
         match self {
+            Self::Scenario(Scenario::Erase) => seed % 4 < 2,
             Self::Scenario(scenario) => !matches!(
                 scenario,
                 Scenario::LeftFirst | Scenario::Securing | Scenario::BusyStandIn
@@ -388,6 +393,7 @@ impl Plan {
     /// ring partitions have moved.
     pub(crate) fn repair_interval(self) -> Duration {
         Duration::from_secs(match self {
+            Self::Scenario(Scenario::Erase) => 3_600,
             Self::Scenario(Scenario::IdleTables | Scenario::StaleStreamingSource) => 3,
             Self::Scenario(_) | Self::Expiry(ExpiryFocus::LoneDelete) => 20,
             Self::Rollbacks(RollbackFocus::CrashedWitnesses) => 1,

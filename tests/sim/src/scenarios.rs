@@ -18,6 +18,7 @@ mod dropped;
 mod dropped_and_back;
 mod emptied_replica;
 mod ended_logs;
+mod erase;
 mod expired_winner;
 mod expiry;
 mod failing_relay;
@@ -122,6 +123,7 @@ const NO_ROLES: NotReached = NotReached("a ring with suitable replica sets");
 pub(crate) use self::conditional::ConditionalScenario;
 pub(crate) use self::dropped::DroppedFocus;
 pub(crate) use self::ended_logs::EndedLogs;
+pub(crate) use self::erase::SEEDS as ERASE_SEEDS;
 pub(crate) use self::expiry::{ExpiryFocus, WAIT_MIN};
 pub(crate) use self::purged::PURGE_AGE;
 pub(crate) use self::rollbacks::{ROLLBACK_PURGE_AGE, RollbackFocus};
@@ -189,6 +191,8 @@ pub(crate) enum Scenario {
     WriteClock,
     /// Statements without a context meet live rows, deleted rows and stand-ins.
     WithoutContext,
+    /// Values are removed in every way, and then erased from the disks.
+    Erase,
     /// Clients write with the contexts of reads that returned only some siblings.
     PartialReads,
     /// Several clients write the same cells without waiting.
@@ -316,6 +320,7 @@ impl Testbed {
             Scenario::ClockAhead => clock_ahead::run(self).await,
             Scenario::WriteClock => write_clock::run(self).await,
             Scenario::WithoutContext => without_context::run(self).await,
+            Scenario::Erase => erase::run(self, clients).await,
             Scenario::PartialReads => partial_reads::run(self).await,
             Scenario::CrossingClients => crossing_clients::run(self).await,
             Scenario::SharedAddress => shared_address::run(self).await,

@@ -31,6 +31,7 @@ const WRITE_CLOCKS: Seeds = Seeds { first: 10_000_001, all: 6 };
 const WITHOUT_CONTEXT: Seeds = Seeds { first: 11_000_001, all: 8 };
 const DROPPED: Seeds = Seeds { first: 12_000_001, all: 14 };
 const UNTIL: Seeds = Seeds { first: 13_000_001, all: 14 };
+const ERASURES: Seeds = Seeds { first: 14_000_001, all: 8 };
 
 /// Default number of rows in the staleness experiment. `STALENESS_ROWS` overrides it.
 const STALENESS_ROWS: usize = 10_000;
@@ -140,6 +141,11 @@ fn a_truncate_or_drop_is_undone() -> Result<()> {
 #[test]
 fn a_table_is_restored_as_it_was_at_a_time() -> Result<()> {
     UNTIL.check_all()
+}
+
+#[test]
+fn an_erasure_leaves_no_removed_value() -> Result<()> {
+    ERASURES.check_all()
 }
 
 #[test]
