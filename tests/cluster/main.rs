@@ -17,6 +17,7 @@ mod clones;
 mod conditional;
 mod consistency;
 mod copies;
+mod erase;
 mod estimates;
 mod events;
 mod expiry;

@@ -5,6 +5,7 @@ mod audit;
 mod backups;
 mod certificates;
 mod driver;
+mod erase;
 mod identities;
 mod login;
 mod nodes;

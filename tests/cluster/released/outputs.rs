@@ -37,6 +37,7 @@ const PRINTED_BY_COMMANDS: &str = "/api/members/leave /api/members/remove /api/m
 /// The routes whose response only a command reads. Other tests run those commands.
 const READ_BY_COMMANDS: &str = "/api/backup/export/upload /api/backup/export/progress /api/restore/roles \
     /api/restore/tables/check /api/restore/roles/grant /api/seed/adopt /api/seed/discard \
+    /api/erase \
     /api/dropped/delete";
 
 /// The statements other than `SELECT *` that return rows with fixed columns.
@@ -170,6 +171,7 @@ impl Outputs {
             "view",
             "view cluster_hints",
             "repair --status",
+            "erase --status",
         ] {
             self.note_command(words)?;
         }

@@ -45,6 +45,7 @@ pub const RUNNERS: &[(&str, &[&str], &str)] = &[
     ("docs/how-to/containers.md", &["sh", "sql"], "tests/long/containers.rs"),
     ("docs/how-to/duckdb.md", &["sql", "python"], "tests/long/examples/duckdb.rs"),
     ("docs/how-to/encrypt-backups.md", &["sh"], "tests/long/backup/objects/encrypted.rs"),
+    ("docs/how-to/erase.md", &["sh", "sql", "ini"], "tests/cluster/erase.rs"),
     ("docs/how-to/import.md", &["sh"], GENERAL),
     ("docs/how-to/install.md", &["sh", "toml", "ini"], "package/prove"),
     ("docs/how-to/leaked-password.md", &["sh"], "tests/cluster/security/sessions.rs"),
