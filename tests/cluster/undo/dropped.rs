@@ -181,7 +181,7 @@ fn a_node_that_is_down_is_missing_until_it_returns_with_its_writes() -> Result<(
     cluster.take_down(2)?;
     cluster.define(&["DELETE FROM app.t WHERE k = 2"])?;
 
-    let undo = operator.mistake("TRUNCATE app.t")?;
+    let undo = operator.mistake("DROP TABLE app.t")?;
     let down = cluster.addresses()[2].to_string();
     operator.refusal(&undo, &format!("are missing: {down}"))?;
     let said = operator.run(&format!("{undo} --accept-missing --into app.partial"))?;
