@@ -127,9 +127,7 @@ impl NodeParts {
         let pool = Pool::new(introduction.clone(), pool_options(&config, &clock, network));
         let pool = Arc::new(pool.with_large_rows(&memory, threads.heavy()));
         let peers = Peers { cluster: cluster.clone(), pool: pool.clone(), clock: clock.clone() };
-        let metadata_cache = MetadataCache::new(peers.clone(), commits.clone(), random.clone());
-        let metadata_cache = metadata_cache.keeping_dropped(!config.store.keep_dropped.is_zero());
-        let metadata_cache = Arc::new(metadata_cache.with_faults(faults));
+        let metadata_cache = metadata_cache(&config, &peers, &commits, &random);
         let replica = replica(&config, &engine, &commits, &threads).with_memory(memory);
         let replica = Arc::new(replica.behind(fence.clone()));
         let coordinator = Coordinator::new(CoordinatorParts {
@@ -627,6 +625,17 @@ fn job_context(coordinator: &Coordinator, peers: Peers) -> JobContext {
         random: coordinator.random.clone(),
         faults: coordinator.faults,
     }
+}
+
+fn metadata_cache(
+    config: &Config,
+    peers: &Peers,
+    commits: &CommitHandle,
+    random: &Random,
+) -> Arc<MetadataCache> {
+    let cache = MetadataCache::new(peers.clone(), commits.clone(), random.clone());
+    let cache = cache.keeping_dropped(!config.store.keep_dropped.is_zero());
+    Arc::new(cache.with_faults(config.faults()))
 }
 
 fn dropped_tables(

@@ -399,15 +399,7 @@ impl NodeParts {
         jobs.start_on(&bulk, "anti-entropy", async move { anti_entropy.run().await });
         jobs.start("metadata", follow(Arc::clone(&self.metadata_cache), announced_ahead));
         if let Threads::Own { .. } = self.threads {
-            let home = self.config.node.data_dir.clone();
-            jobs.start(
-                "disk room",
-                upkeep::reclaim::disk_room::keep(Arc::clone(&self.engine), home),
-            );
-            let (replica, clock) = (Arc::clone(&self.replica), Arc::clone(&self.clock));
-            jobs.start("compaction", upkeep::reclaim::compaction::run(replica, clock));
-            let (engine, clock) = (Arc::clone(&self.engine), Arc::clone(&self.clock));
-            jobs.start("small tables", upkeep::reclaim::small_tables::join(engine, clock));
+            self.keep_files(&mut jobs);
         }
         if let Threads::None { orders, .. } = &self.threads {
             let (proposals, clock) = (Arc::clone(&self.proposals), Arc::clone(&self.clock));
@@ -438,6 +430,16 @@ impl NodeParts {
         self.serve_clients(&mut jobs, Arc::clone(front), listeners.cql);
         self.gossip(&mut jobs, inbox, ahead)?;
         Ok(jobs)
+    }
+
+    /// Starts the jobs that only a store with files needs.
+    fn keep_files(&self, jobs: &mut Jobs) {
+        let home = self.config.node.data_dir.clone();
+        jobs.start("disk room", upkeep::reclaim::disk_room::keep(Arc::clone(&self.engine), home));
+        let (replica, clock) = (Arc::clone(&self.replica), Arc::clone(&self.clock));
+        jobs.start("compaction", upkeep::reclaim::compaction::run(replica, clock));
+        let (engine, clock) = (Arc::clone(&self.engine), Arc::clone(&self.clock));
+        jobs.start("small tables", upkeep::reclaim::small_tables::join(engine, clock));
     }
 
     /// Starts the heartbeat whose gaps show a pause. Its thread ends with the node.

@@ -7,7 +7,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use anyhow::{Context as _, Result, anyhow, ensure};
 use parking_lot::Mutex;
 use server::clock::Random;
-use server::faults::Faults;
+use server::faults::{Fault, Faults};
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::format::Writer as Line;
 use tracing_subscriber::fmt::time::FormatTime;
@@ -108,7 +108,6 @@ fn simulate(options: &Options, record: &Tracer) -> Result<RunStats> {
         sim.host(address(node), move || Rc::clone(&host).run());
     }
     let ledger = Ledger::new(record.clone());
-    let writer = |client| Writer::new(client, seed, Rc::clone(&ledger), &fabric, record.clone());
     let testbed = Testbed {
         hosts: hosts.clone(),
         fabric: fabric.clone(),
@@ -117,27 +116,7 @@ fn simulate(options: &Options, record: &Tracer) -> Result<RunStats> {
         random: Random::seeded(seed.rotate_left(48)),
         is_merging: Plan::merges(seed),
     };
-    match Plan::of(seed) {
-        plan @ Plan::Conditional(_) => {
-            sim.client(writer::ADDRESS, conditional::lead(plan, testbed));
-        }
-        Plan::Indexed(_) => sim.client(writer::ADDRESS, indexed::lead(seed, testbed)),
-        Plan::Changes(focus) => sim.client(writer::ADDRESS, changes::lead(seed, focus, testbed)),
-        Plan::Expiry(focus) => sim.client(writer::ADDRESS, focus.lead(testbed)),
-        Plan::Twins(focus) => sim.client(writer::ADDRESS, focus.lead(testbed)),
-        Plan::Dropped(focus) => sim.client(writer::ADDRESS, focus.lead(seed, testbed)),
-        Plan::Until(focus) => {
-            let faults = planted.map_or(Faults::NONE, Faults::only);
-            sim.client(writer::ADDRESS, focus.lead(seed, faults, testbed));
-        }
-        Plan::Rollbacks(focus) => sim.client(writer::ADDRESS, focus.lead(testbed)),
-        _ => {
-            sim.client(
-                writer::ADDRESS,
-                writer(0).lead((1..WRITERS).map(writer).collect(), testbed),
-            );
-        }
-    }
+    start_clients(&mut sim, seed, planted, testbed);
     let mut chaos =
         Chaos::new(seed, hosts.clone(), fabric.clone(), Rc::clone(&ledger), record.clone());
     let faults_min = if Plan::of(seed).is_scenario() { 0 } else { FAULTS_MIN };
@@ -194,6 +173,33 @@ fn simulate(options: &Options, record: &Tracer) -> Result<RunStats> {
         settled: settling.map(|settling| settling.took).unwrap_or_default(),
         ..RunStats::default()
     })
+}
+
+/// Starts the workload of the seed.
+fn start_clients(sim: &mut turmoil::Sim<'_>, seed: u64, planted: Option<Fault>, testbed: Testbed) {
+    match Plan::of(seed) {
+        plan @ Plan::Conditional(_) => {
+            sim.client(writer::ADDRESS, conditional::lead(plan, testbed));
+        }
+        Plan::Indexed(_) => sim.client(writer::ADDRESS, indexed::lead(seed, testbed)),
+        Plan::Changes(focus) => sim.client(writer::ADDRESS, changes::lead(seed, focus, testbed)),
+        Plan::Expiry(focus) => sim.client(writer::ADDRESS, focus.lead(testbed)),
+        Plan::Twins(focus) => sim.client(writer::ADDRESS, focus.lead(testbed)),
+        Plan::Dropped(focus) => sim.client(writer::ADDRESS, focus.lead(seed, testbed)),
+        Plan::Until(focus) => {
+            let faults = planted.map_or(Faults::NONE, Faults::only);
+            sim.client(writer::ADDRESS, focus.lead(seed, faults, testbed));
+        }
+        Plan::Rollbacks(focus) => sim.client(writer::ADDRESS, focus.lead(testbed)),
+        _ => {
+            let Testbed { ledger, fabric, record, .. } = &testbed;
+            let writer =
+                |client| Writer::new(client, seed, Rc::clone(ledger), fabric, record.clone());
+            let first = writer(0);
+            let others = (1..WRITERS).map(writer).collect();
+            sim.client(writer::ADDRESS, first.lead(others, testbed));
+        }
+    }
 }
 
 /// Adds the known violations to the error that has ended a run. For example, nodes with diverged

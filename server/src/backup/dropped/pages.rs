@@ -64,7 +64,7 @@ impl DroppedTables {
             let range = round_range(&snapshot, table_epoch, &start);
             let fetches = cursors.iter_mut().enumerate();
             let fetches = fetches.map(|(at, cursor)| self.fetch(at, cursor, generation, &range));
-            let mut fetched = try_join_all(Vec::from_iter(fetches)).await?;
+            let mut fetched = try_join_all(fetches).await?;
             fetched.retain(|(_, rows)| !rows.is_empty());
             count += merge_round(&mut cursors, fetched, &form, &mut rows).map_err(|at| {
                 DroppedError::Damaged { node: cursors[at].member.internode.to_string() }

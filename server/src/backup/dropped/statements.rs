@@ -56,7 +56,7 @@ impl DroppedTables {
             let DroppedRecord { number, dropped_us, .. } = *statement.record;
             Ok::<_, DroppedError>(DroppedStatement { number, dropped_us, tables })
         });
-        let statements = try_join_all(Vec::from_iter(described)).await?;
+        let statements = try_join_all(described).await?;
         let missing = gathered.missing.iter().map(MissingNode::from).collect();
         Ok(DroppedStatements { statements, missing })
     }

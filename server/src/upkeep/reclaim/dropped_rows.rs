@@ -103,7 +103,7 @@ impl DroppedRows {
 pub fn unswept(engine: &dyn Engine, snapshot: &Snapshot) -> Result<Vec<TableEpoch>, EngineError> {
     // A record is on disk before its snapshot is installed, so none is missed.
     let recorded = recorded(engine)?;
-    let mut ended = Vec::from_iter(occupied_tables(engine)?.difference(&recorded).copied());
+    let mut ended: Vec<_> = occupied_tables(engine)?.difference(&recorded).copied().collect();
     ended.retain(|own| snapshot.epoch_state(TableId(own.table), own.epoch) == EpochState::Ended);
     Ok(ended)
 }

@@ -59,7 +59,7 @@ fn a_record_has_the_ended_tables_and_all_members_but_no_secret() {
     assert!(record.tables[0].is_truncated);
     let metadata = &disk.content(Family::Local)[&metadata_key(record.number)[..]];
     let metadata = ClusterMetadata::decode(metadata).unwrap();
-    assert_eq!(Vec::from_iter(metadata.schema.keyspaces["app"].tables.keys()), ["t"]);
+    assert_eq!(metadata.schema.keyspaces["app"].tables.keys().collect::<Vec<_>>(), ["t"]);
     assert_eq!(metadata.members.len(), 4);
     assert_eq!(metadata.secrets.current.key, [0; 32]);
 }

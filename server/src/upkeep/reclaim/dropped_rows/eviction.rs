@@ -24,7 +24,7 @@ pub(super) struct MeasuredRecord {
 /// next call knows how much that has freed.
 pub(super) fn evicted(records: &[MeasuredRecord], is_short: bool) -> BTreeSet<u64> {
     let mut evicted = repeated(records);
-    let mut kept = Vec::from_iter(records.iter().filter(|kept| !evicted.contains(&kept.number)));
+    let mut kept: Vec<_> = records.iter().filter(|kept| !evicted.contains(&kept.number)).collect();
     while kept.len() > RECORDS_MAX {
         let older = 0..kept.len() / 2;
         let smallest = older.min_by_key(|at| kept[*at].bytes).unwrap_or(0);
