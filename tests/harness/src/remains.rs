@@ -156,7 +156,7 @@ mod tests {
 
     #[test]
     fn a_value_is_found_across_two_blocks_of_a_log_in_an_archive() {
-        let first = [&[0, 0, 0, 0, 0xF9, 0x7F, 2][..], &[b'.'; 32_757], b"love"].concat();
+        let first = [&[0, 0, 0, 0, 0xF9, 0x7F, 2][..], &b".".repeat(32_757), b"love"].concat();
         let log = [&first[..], &[0, 0, 0, 0, 4, 0, 4], b"lace"].concat();
         let mut header = tar::Header::new_gnu();
         header.set_size(log.len() as u64);
