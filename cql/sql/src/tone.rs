@@ -31,7 +31,7 @@ pub enum Tone {
 }
 
 /// The non-reserved keywords, sorted.
-const KEYWORDS: [&str; 51] = [
+const KEYWORDS: [&str; 52] = [
     "access",
     "aggregate",
     "all",
@@ -72,6 +72,7 @@ const KEYWORDS: [&str; 51] = [
     "permission",
     "permissions",
     "quorum",
+    "replace",
     "returning",
     "role",
     "roles",
