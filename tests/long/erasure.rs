@@ -97,8 +97,9 @@ fn no_file_has_an_erased_value_in_any_mode() -> Result<()> {
     })?;
     let mut orders = 0;
     for mode in MODES {
-        let select =
-            format!("SELECT count(*) FROM app.customers_{mode} WHERE id < 0 ALLOW FILTERING");
+        let select = format!(
+            "SELECT count(*) FROM app.customers_{mode} WHERE city = 'rome' ALLOW FILTERING"
+        );
         orders += client.rows_at(&select, Consistency::Quorum)?.integer_at(0, 0)?;
     }
     ensure!(usize::try_from(orders)? == writers.acknowledged(), "{orders}: {}", writers.summary());
@@ -240,8 +241,8 @@ fn places(cluster: &Cluster, backup: &Path) -> Result<Vec<PathBuf>> {
 /// Adds a row with a negative id to the writer's table.
 fn add_order(writer: &mut Writer<'_>) -> Result<()> {
     let mode = MODES[writer.number];
-    let values = format!("(-{}, 1, 'order {0}')", writer.step + 1);
-    let insert = format!("INSERT INTO app.customers_{mode} (id, c, name) VALUES {values}");
+    let values = format!("(-{}, 1, 'order {0}', 'rome')", writer.step + 1);
+    let insert = format!("INSERT INTO app.customers_{mode} (id, c, name, city) VALUES {values}");
     writer.connect()?;
     let outcome = writer.write(&insert);
     ensure!(outcome == WriteOutcome::Acknowledged, "a write during the erasure: {outcome:?}");

@@ -13,7 +13,7 @@
 //!
 //! `LIFE_S` sets the duration. `LIFE_SEED` replays a seed, with the same tables, operations and
 //! faults but different timing. `LIFE_SET` gives all nodes one more setting. `LIFE_ONLY` names
-//! the only operation beside the backups, such as `Salvage`.
+//! the only operations beside the backups, such as `Salvage,Erase`.
 
 mod checks;
 mod deck;

@@ -130,7 +130,11 @@ impl<'a> Operator<'a> {
     pub(super) fn new(load: &'a Load, random: TestRng) -> Result<Self> {
         let only = std::env::var_os("LIFE_ONLY");
         let mut operations = OPERATIONS.to_vec();
-        operations.retain(|it| only.as_ref().is_none_or(|only| *only == *format!("{it:?}")));
+        if let Some(only) = only {
+            let only = only.to_string_lossy();
+            let names: Vec<_> = only.split(',').collect();
+            operations.retain(|operation| names.contains(&&*format!("{operation:?}")));
+        }
         ensure!(!operations.is_empty(), "LIFE_ONLY names no operation");
         Ok(Self {
             load,
