@@ -88,12 +88,12 @@ fn each_statement_is_undone_as_the_shell_advises() -> Result<()> {
     // The other tables have views, and can be dropped only with their keyspace.
     operator.run(&operator.mistake("DROP TABLE app.hits")?)?;
     assert_eq!(read_all()?, before);
-    let said = operator.run(&operator.mistake("DROP KEYSPACE app")?)?;
+    let undo = operator.mistake("DROP KEYSPACE app")?;
+    operator.refusal(&format!("STARLING_PASSWORD='{PASSWORD}' {undo} -u till"), "403")?;
+    let said = operator.run(&undo)?;
     assert_eq!(said.matches("GRANT SELECT").count(), 4, "{said}");
     assert_eq!(read_all()?, before);
 
-    let as_till = format!("STARLING_PASSWORD='{PASSWORD}' {RESTORE} -u till");
-    operator.refusal(&as_till, "403")?;
     cluster.advance_clocks(Duration::from_hours(1))?;
     for mode in MODES {
         let rows = till.rows(&format!("SELECT v FROM app.{mode}_t WHERE k = 9"))?;
