@@ -1,19 +1,29 @@
 //! Reduces the metadata from before a TRUNCATE or DROP to what a restore of its tables needs.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use schema::access::Resource;
-use schema::{ClusterMetadata, TableEpoch};
+use schema::{ClusterMetadata, Keyspace, Schema, TableEpoch};
 
 use super::EndedTable;
 
 /// Removes all other tables, and the keyspaces that then have none.
 pub fn retain_tables(value: &mut ClusterMetadata, kept: &BTreeSet<TableEpoch>) {
-    value.schema_mut().keyspaces.retain(|_, keyspace| {
-        keyspace.tables.retain(|_, table| kept.contains(&table.table_epoch()));
-        !keyspace.tables.is_empty()
-    });
+    // The commit loop calls this, so it must not copy a large schema first.
+    let reduce = |(name, keyspace): (&String, &Keyspace)| {
+        let tables = keyspace.tables.values().filter(|table| kept.contains(&table.table_epoch()));
+        let tables: BTreeMap<_, _> =
+            tables.map(|table| (table.name.clone(), table.clone())).collect();
+        if tables.is_empty() {
+            return None;
+        }
+        let strategy = keyspace.strategy.clone();
+        let types = keyspace.types.clone();
+        Some((name.clone(), Keyspace { name: name.clone(), strategy, tables, types, ..*keyspace }))
+    };
+    let keyspaces = value.schema.keyspaces.iter().filter_map(reduce).collect();
+    value.schema = Arc::new(Schema { keyspaces, ..*value.schema });
 }
 
 /// Returns `old` with only these tables and their grants, and without secrets. It also has the
@@ -27,10 +37,7 @@ pub(super) fn of_tables(
     retain_tables(&mut value, &tables.iter().map(EndedTable::table_epoch).collect());
     let mut resources = BTreeSet::new();
     for (name, keyspace) in &value.schema.keyspaces {
-        for table in keyspace.tables.values() {
-            resources.insert(Resource::table(name, &table.name));
-            resources.extend(table.views.iter().map(|view| Resource::table(name, &view.name)));
-        }
+        resources.extend(keyspace.tables.keys().map(|table| Resource::table(name, table)));
         if !new.schema.keyspaces.contains_key(name) {
             resources.extend([Resource::Keyspace(name.clone()), Resource::AllTables(name.clone())]);
         }
