@@ -180,6 +180,7 @@ fn a_refused_command_begins_nothing() -> Result<()> {
     settle("the end of the upgrade", || {
         expect("erase --force --table app.missing", 1, "there is no table app.missing")
     })?;
+    expect("erase --force --table app.\"Quoted\"", 1, "there is no table app.Quoted;")?;
     expect("erase", 2, "--force")?;
     expect("erase --dropped", 2, "--force")?;
     expect("erase --force --table customers", 2, "KEYSPACE.TABLE")?;

@@ -83,9 +83,10 @@ pub fn erase(args: &EraseArgs) -> Exit {
     }
 }
 
+/// Splits `keyspace.table`. Each name may be in double quotes, as in CQL.
 fn table_name(text: &str) -> Result<(String, String), &'static str> {
     let (keyspace, table) = text.split_once('.').ok_or("expected KEYSPACE.TABLE")?;
-    Ok((keyspace.to_owned(), table.to_owned()))
+    Ok((keyspace.trim_matches('"').to_owned(), table.trim_matches('"').to_owned()))
 }
 
 /// Returns the output of `--dropped`, and whether all members have taken part.
