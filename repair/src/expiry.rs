@@ -155,9 +155,11 @@ pub fn keeps_dead_values(value: &Bytes, now: i64, dropped: &[u32]) -> bool {
         return false;
     };
     row.drop_expired(now, dropped);
-    // A null cell has the TTL of its statement, but no value.
-    let has_values =
-        |version: &&Version| version.cell().is_none_or(|cell| cell.content != CellContent::Null);
+    // Nulls, resets of counters and order records are stored as expired, but have no value.
+    let has_values = |version: &&Version| match version.cell().map(|cell| cell.content) {
+        Some(CellContent::Value(_) | CellContent::Element { .. }) => true,
+        _ => !version.is_cell(),
+    };
     let versions = row.versions().iter().filter(has_values);
     let mut columns = versions.flat_map(|version| version.columns.iter());
     columns.any(|column| column.expiry.is_over(now) || dropped.contains(&column.id))

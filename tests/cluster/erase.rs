@@ -10,9 +10,9 @@ use anyhow::{Context as _, Result, ensure};
 use harness::changes::Consumer;
 use harness::cluster::{settle, settle_true};
 use harness::commands::{LIMIT, command_on, run_on, succeed, succeed_on};
-use harness::cql::simple_keyspace;
+use harness::cql::{Ask, simple_keyspace};
 use harness::manual::Manual;
-use harness::{Advice, Cluster, Consistency, Node, Process, admin, place, remains};
+use harness::{Advice, Cluster, Consistency, Node, Process, Reply, admin, place, remains};
 
 const CUSTOMERS: &str =
     "CREATE TABLE app.customers (id int PRIMARY KEY, name text) WITH conflict = 'merge'";
@@ -132,12 +132,17 @@ fn what_cannot_be_removed_is_named_until_the_operator_has_removed_it() -> Result
     let cluster = Cluster::builder("erase-leftovers").nodes(1).with_test_clock().start_app(&[
         "CREATE TABLE app.t (id int PRIMARY KEY, name text, n int) WITH conflict = 'siblings'",
         "CREATE TABLE app.m (id int PRIMARY KEY, name text, n int) WITH conflict = 'merge'",
+        "CREATE TABLE app.c (id int PRIMARY KEY, n counter)",
     ])?;
     let node = &cluster.nodes()[0];
     let mut client = node.client()?;
     client.run(&format!("INSERT INTO app.t (id, name, n) VALUES (1, '{}', 1)", long("ada")))?;
     cluster.define(&["ALTER TABLE app.t DROP name"])?;
-    // An expired null is no value.
+    // Neither a deleted counter, nor the record of a driver's timestamp, nor a null is reported.
+    client.run("UPDATE app.c SET n = n + 1 WHERE id = 1")?;
+    client.run("DELETE FROM app.c WHERE id = 1")?;
+    let timed = Ask { timestamp_us: Some(1), ..Ask::at(Consistency::One) };
+    ensure!(client.ask("INSERT INTO app.m (id, n) VALUES (2, 1)", &timed)? == Reply::Void);
     client.run("INSERT INTO app.m (id, n) VALUES (1, 1)")?;
     client.run("UPDATE app.m USING TTL 5 SET name = null WHERE id = 1")?;
     cluster.advance_clocks(Duration::from_secs(10))?;
