@@ -139,11 +139,12 @@ impl Replay<'_> {
                     | EngineError::Unfetched { is_damaged: true, .. }),
                 ) => {
                     losses.insert(store, format!("the later backup has no readable log: {error}"));
-                    self.accept(&losses, copies)?;
                 }
                 Err(source) => return Err(PartsError::Store { part: part.folder.into(), source }),
             }
         }
+        // Only now is it known whether the other logs can make up for an unreadable one.
+        self.accept(&losses, copies)?;
         let warning = |(store, why): (StoreId, String)| {
             format!("writes that only {} had may be missing: {why}", self.name_of(store))
         };
