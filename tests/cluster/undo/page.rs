@@ -7,7 +7,7 @@ use harness::cluster::settle;
 use harness::commands::LIMIT;
 use harness::cql::simple_keyspace;
 use harness::manual::{Manual, examples};
-use harness::prompt::{ask, confirm, leave, prompt_of, undo_command};
+use harness::prompt::{confirm, leave, prompt_of, undo_command};
 use harness::{Client, Cluster, wait};
 
 use super::load::Load;
@@ -207,7 +207,7 @@ impl Shop {
         let mut shell = prompt_of(&self.operator.command("exec starling shell 10.0.0.1")?)?;
         let said = load.during_mistake(|| confirm(&mut shell, &typed_mistake()?))?;
         load.pause_for(|| self.expect_damage(load))?;
-        ask(&mut shell, &undo_command(&said)?)?;
+        confirm(&mut shell, &undo_command(&said)?)?;
         leave(shell)?;
         load.pause_for(|| load.check(&mut self.client()?))
     }
