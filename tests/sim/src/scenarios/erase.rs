@@ -203,7 +203,8 @@ async fn remove_values(testbed: &Testbed, session: &mut Session, rows: &[Marked]
     testbed.part(&[stale], &ALL);
     testbed.pause(DOWN_AFTER).await;
     for statement in rows.iter().filter_map(Marked::removal) {
-        session.execute(&statement, &Ask::at(Consistency::Quorum)).await?;
+        // This retries at `QUORUM`. The coordinator may still forward a write to the lost node.
+        session.define(&statement).await?;
     }
     sleep(Duration::from_secs(3)).await;
     testbed.join(&[stale], &ALL);
