@@ -28,6 +28,9 @@ const TTL_S: i64 = 5;
 /// The pause between two reads of the change stream. An erasure ends the positions that lag.
 const FOLLOW_PAUSE: Duration = Duration::from_millis(500);
 
+/// An erasure does not begin while a member is down, so the kill comes this much later.
+const KILL_DELAY: Duration = Duration::from_secs(3);
+
 /// Writes values and removes them. After `erase`, neither a node nor a new backup may have one.
 /// The `victim` is killed and started again meanwhile.
 pub(super) fn erase(
@@ -69,8 +72,10 @@ pub(super) fn erase(
     follow()?;
     thread::scope(|scope| {
         let erasing = scope.spawn(|| retry(|| run_erase(node)));
-        let killing =
-            scope.spawn(|| victim.map_or(Ok(()), |victim| Fault::Kill.run(cluster, &[victim, 0])));
+        let killing = scope.spawn(|| {
+            thread::sleep(KILL_DELAY);
+            victim.map_or(Ok(()), |victim| Fault::Kill.run(cluster, &[victim, 0]))
+        });
         while !erasing.is_finished() {
             thread::sleep(FOLLOW_PAUSE);
             follow()?;
