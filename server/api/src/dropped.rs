@@ -39,6 +39,8 @@ pub struct DroppedTable {
     pub epoch: u32,
     /// Whether the table was truncated. Otherwise it was dropped.
     pub is_truncated: bool,
+    /// Whether a table with this name has been truncated or dropped again since.
+    pub has_ended_again: bool,
     /// Whether any of `stores` has a row or a tombstone of it.
     pub has_rows: bool,
     /// The estimated size of all copies.

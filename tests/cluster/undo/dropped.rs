@@ -166,6 +166,23 @@ fn one_statement_is_chosen_or_all_are_listed() -> Result<()> {
 }
 
 #[test]
+fn an_earlier_statement_is_not_taken_for_one_without_kept_rows() -> Result<()> {
+    for mistake in ["TRUNCATE app.t", "DROP TABLE app.t"] {
+        let cluster = Cluster::builder("undo-earlier").nodes(1).start_app(&[
+            LWW_TABLE,
+            &insert(1),
+            "TRUNCATE app.t",
+            "ALTER TABLE app.t WITH allow_auto_snapshot = false",
+            &insert(2),
+            mistake,
+        ])?;
+        Operator::of(&cluster)?.refusal(RESTORE, "only earlier ones")?;
+        cluster.finish()?;
+    }
+    Ok(())
+}
+
+#[test]
 fn a_node_that_is_down_is_missing_until_it_returns_with_its_writes() -> Result<()> {
     let builder = Cluster::builder("undo-down").keeping_replicas_stale();
     let mut cluster = builder.start_app(&[LWW_TABLE])?;

@@ -10,7 +10,7 @@ use api::{DroppedStatement, DroppedStatements, DroppedTable, MissingNode};
 use futures::future::try_join_all;
 use ring::register::RegisterValue as _;
 use ring::{HostId, StoreId};
-use schema::{ClusterMetadata, Member, TableEpoch};
+use schema::{ClusterMetadata, Member, Snapshot, TableEpoch};
 
 use super::reports::{RecordList, RecordMetadata};
 use super::{DroppedError, DroppedTables};
@@ -44,12 +44,13 @@ impl DroppedTables {
     /// A temporary [`DroppedError`].
     pub async fn list(&self) -> Result<DroppedStatements, DroppedError> {
         let gathered = self.gather_records().await?;
+        let snapshot = self.snapshot()?;
         let copies = copies_of(&gathered.reports);
         let statements = statements_of(&gathered.reports, &copies);
         let described = statements.iter().map(async |statement| {
             let metadata = self.fetch_metadata(statement).await?;
             let describe = |table: &&EndedTable| {
-                self.describe(table, &copies[&table.table_epoch()], &metadata, &gathered)
+                self.describe(table, &copies[&table.table_epoch()], &metadata, &gathered, &snapshot)
             };
             let mut tables: Vec<_> = statement.tables.iter().map(describe).collect();
             tables.sort_by_key(|table| table.table);
@@ -102,6 +103,7 @@ impl DroppedTables {
         copies: &Copies,
         metadata: &ClusterMetadata,
         gathered: &Gathered<RecordList>,
+        now: &Snapshot,
     ) -> DroppedTable {
         let is_missing = |member: &&Member| {
             !copies.stores.contains_key(&member.host) && !metadata.is_lost(member.host)
@@ -115,11 +117,21 @@ impl DroppedTables {
             table: table.id,
             epoch: table.epoch,
             is_truncated: table.is_truncated,
+            has_ended_again: has_ended_again(table, now),
             has_rows: copies.bytes > 0,
             bytes: copies.bytes,
             stores: stores.into_iter().collect(),
             missing: missing.into_iter().map(|member| explain(member, gathered)).collect(),
         }
+    }
+}
+
+/// Whether the current metadata shows a later TRUNCATE or DROP of a table with this name.
+fn has_ended_again(ended: &EndedTable, now: &Snapshot) -> bool {
+    match now.table(&ended.keyspace, &ended.name) {
+        Some(table) if table.id.0 == ended.id => table.epoch > ended.epoch + 1,
+        Some(table) => ended.is_truncated || table.epoch > 0,
+        None => ended.is_truncated,
     }
 }
 

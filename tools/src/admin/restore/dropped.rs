@@ -58,7 +58,9 @@ impl RestoreArgs {
             statement.tables.retain(|table| selection.contains(&name_of(table)));
         }
         statements.retain(|statement| !statement.tables.is_empty());
-        if let Some(chosen) = choose(&statements, number) {
+        let chosen = choose(&statements, number);
+        let is_clear = |chosen: &&_| number.is_some() || !hides_later_one(chosen, &statements);
+        if let Some(chosen) = chosen.filter(is_clear) {
             return Ok(chosen.clone());
         }
         if statements.is_empty() {
@@ -68,6 +70,10 @@ impl RestoreArgs {
         let _ = data(&self.listed(&statements));
         let why = match number {
             Some(number) => format!("statement {number} is not among those that match"),
+            None if chosen.is_some() => {
+                "no node keeps the rows of the latest TRUNCATE or DROP, only earlier ones"
+                    .to_owned()
+            }
             None => "several statements match".to_owned(),
         };
         Err(RestoreError::Backup(format!("{why}: choose one with --dropped=NUMBER")))
@@ -185,6 +191,14 @@ fn choose(statements: &[DroppedStatement], number: Option<u64>) -> Option<&Dropp
     }
 }
 
+/// Whether a table of `chosen` has ended again in a statement that is not listed. That one may be
+/// the mistake, and the rows of `chosen` may have been removed on purpose.
+fn hides_later_one(chosen: &DroppedStatement, listed: &[DroppedStatement]) -> bool {
+    let all_tables = listed.iter().flat_map(|statement| &statement.tables);
+    let latest: BTreeMap<_, _> = all_tables.map(|table| (name_of(table), table)).collect();
+    chosen.tables.iter().any(|table| latest[&name_of(table)].has_ended_again)
+}
+
 fn nothing_kept(missing: &[MissingNode]) -> RestoreError {
     if !missing.is_empty() {
         warn(&[format!("these nodes have not reported: {}", named(missing.iter()))]);
@@ -243,6 +257,7 @@ mod tests {
             table: 1,
             epoch: 0,
             is_truncated,
+            has_ended_again: false,
             has_rows,
             bytes: 0,
             stores: Vec::new(),
