@@ -73,9 +73,7 @@ fn an_erasure_outlasts_its_command_and_a_crash_and_a_repeat_covers_later_deletes
     delete(&cluster, 0)?;
     let (process, said) = begin(&cluster)?;
     drop(process);
-    cluster.kill_all()?;
-    cluster.bring_up(0)?;
-    cluster.bring_up(1)?;
+    cluster.take_down(2)?;
     let status = cluster.command(0, &["erase", "--status"])?;
     ensure!(status.contains("is unfinished") && status.contains("unknown"), "{status}");
     let refused = run_on(cluster.addresses()[0], &["erase", "--force"])?;
