@@ -18,6 +18,7 @@ use super::repair_pairs::RootsReport;
 use crate::backup::DroppedTables;
 use crate::clock::Clock;
 use crate::cluster::Cluster;
+use crate::durations::signed_micros;
 use crate::front::{Coverage, NodeViews, ViewFailure};
 use crate::replica::Replica;
 use crate::reports::Reports;
@@ -168,7 +169,23 @@ impl NodeViews for Views {
     }
 
     async fn dropped_tables(&self) -> Result<Vec<DroppedTableStats>, ViewFailure> {
-        self.dropped.local_tables().await.ok_or(ViewFailure)
+        let keep_us = signed_micros(self.dropped.keep);
+        let mut tables = Vec::new();
+        for (record, sizes) in self.dropped.measured_records().await.map_err(|_| ViewFailure)? {
+            for (table, bytes) in record.tables.into_iter().zip(sizes) {
+                tables.push(DroppedTableStats {
+                    keyspace: table.keyspace,
+                    table: table.name,
+                    number: record.number,
+                    is_truncated: table.is_truncated,
+                    dropped_us: record.dropped_us,
+                    expires_us: record.dropped_us.saturating_add(keep_us),
+                    bytes,
+                });
+            }
+        }
+        tables.sort_by_cached_key(|stats| (stats.keyspace.clone(), stats.table.clone()));
+        Ok(tables)
     }
 
     async fn change_logs(&self) -> Result<Vec<ChangeLogStats>, ViewFailure> {

@@ -20,13 +20,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::{DeletedDropped, MissingNode};
-use plan::DroppedTableStats;
 use schema::Snapshot;
 
 use self::reports::{ForgottenTables, RecordList, RecordMetadata, RowPage};
 use crate::clock::Clock;
 use crate::cluster::Cluster;
-use crate::durations::signed_micros;
 use crate::faults::Faults;
 use crate::replica::Replica;
 use crate::reports::{MissingMember, Reports};
@@ -87,26 +85,6 @@ impl DroppedTables {
         let names = gathered.reports.into_iter().flat_map(|(_, forgotten)| forgotten.0);
         let tables = names.collect::<BTreeSet<_>>().into_iter().collect();
         DeletedDropped { tables, missing: gathered.missing.iter().map(MissingNode::from).collect() }
-    }
-
-    /// Returns this node's dropped tables, in the order of their names. `None` is a read error.
-    pub async fn local_tables(&self) -> Option<Vec<DroppedTableStats>> {
-        let mut tables = Vec::new();
-        for (record, sizes) in self.measured_records().await.ok()? {
-            for (table, bytes) in record.tables.into_iter().zip(sizes) {
-                tables.push(DroppedTableStats {
-                    keyspace: table.keyspace,
-                    table: table.name,
-                    number: record.number,
-                    is_truncated: table.is_truncated,
-                    dropped_us: record.dropped_us,
-                    expires_us: record.dropped_us.saturating_add(signed_micros(self.keep)),
-                    bytes,
-                });
-            }
-        }
-        tables.sort_by_cached_key(|stats| (stats.keyspace.clone(), stats.table.clone()));
-        Some(tables)
     }
 
     fn snapshot(&self) -> Result<Arc<Snapshot>, DroppedError> {

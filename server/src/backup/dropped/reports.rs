@@ -26,7 +26,7 @@ use crate::store::records::dropped::{
 const PAGE_BYTES: usize = 1 << 20;
 
 /// A record, with the size of each of its tables.
-pub(super) type MeasuredRecord = (DroppedRecord, Vec<u64>);
+pub(crate) type MeasuredRecord = (DroppedRecord, Vec<u64>);
 
 /// The records of a store.
 #[derive(Debug, Serialize, Deserialize)]
@@ -153,7 +153,7 @@ impl Reporter<ForgottenTables> for DroppedTables {
 
 impl DroppedTables {
     /// Returns the records of the current store.
-    pub(super) async fn measured_records(&self) -> Result<Vec<MeasuredRecord>, EngineError> {
+    pub(crate) async fn measured_records(&self) -> Result<Vec<MeasuredRecord>, EngineError> {
         let faults = self.faults;
         let read = move |replica: &Replica| {
             let engine = replica.engine().as_ref();
