@@ -190,7 +190,7 @@ impl Eraser {
                 step: step.name().to_owned(),
                 percent,
                 obstacle,
-                leftovers: record.leftovers.clone(),
+                leftovers: record.leftovers.iter().cloned().collect(),
             })
         };
         EraseStatus {
@@ -233,7 +233,10 @@ impl Eraser {
                 own.order < order && !(own.step == Step::Done && own.order.is_same(&order))
             });
             if is_news {
-                *record = Some(EraseRecord::new(order));
+                // A peer may yet report that the earlier attempt is done, so its leftovers stay.
+                let earlier = record.take().filter(|own| own.order.is_same(&order));
+                let leftovers = earlier.map(|own| own.leftovers).unwrap_or_default();
+                *record = Some(EraseRecord { leftovers, ..EraseRecord::new(order) });
                 *self.activity.lock() = Activity::default();
             }
             is_news

@@ -6,6 +6,8 @@
 //!
 //! The record has no key of a row, because that could be an erased value.
 
+use std::collections::BTreeSet;
+
 use api::Erasure;
 use schema::{Snapshot, Table};
 use serde::{Deserialize, Serialize};
@@ -60,7 +62,7 @@ pub struct EraseRecord {
     pub(super) is_finished: bool,
     pub(super) position: RowPosition,
     /// Describes what the node could not remove.
-    pub leftovers: Vec<String>,
+    pub leftovers: BTreeSet<String>,
 }
 
 /// Where [`Step::Rows`] continues.
@@ -150,7 +152,7 @@ impl EraseRecord {
 
     pub(super) fn new(order: EraseOrder) -> Self {
         let position = RowPosition::default();
-        Self { order, step: Step::Repair, is_finished: false, position, leftovers: Vec::new() }
+        Self { order, step: Step::Repair, is_finished: false, position, leftovers: BTreeSet::new() }
     }
 
     pub(super) fn load(engine: &dyn Engine) -> Option<Self> {
@@ -205,7 +207,7 @@ mod tests {
             step: Step::Logs,
             is_finished: true,
             position: RowPosition { table: 7, partition: 8, kept_rows: 9, has_unreadable: false },
-            leftovers: vec!["l".to_owned()],
+            leftovers: ["l".to_owned()].into(),
         };
         let bytes = b"\x01\x02\x03\x04\x05\x01\x01k\x01t\x06\x03\x01\x07\x08\x09\0\x01\x01l";
         assert_eq!(encode(&record), bytes[..]);
