@@ -157,6 +157,7 @@ impl Operator {
         run("restore - --keyspace app --roles --dry-run --work-dir /var/lib < monday.tar")?;
         self.cql("TRUNCATE app.carts")?;
         run_documented("starling restore monday.tar --host")?;
+        run("restore monday.tar --table app.carts --merge")?;
         self.expect_rows("app.carts")
     }
 
