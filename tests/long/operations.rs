@@ -41,6 +41,7 @@ fn the_operations_manual_works_on_addresses_that_are_not_loopback() -> Result<()
         ("inspect", |it| it.inspect()),
         ("other machines", |it| it.fail_from_other_machines()),
         ("backup", |it| it.back_up_and_restore()),
+        ("undo", |operator| operator.undo_and_erase()),
         ("restart", Operator::work_while_a_node_restarts),
         ("data center", Operator::add_and_drop_a_data_center),
         ("lost data center", Operator::lose_a_data_center),
@@ -105,6 +106,8 @@ impl Operator {
                 "backup --fetch /var/lib/starling/other",
                 "backup --delete /var/lib/starling/other",
                 "restore own.tar",
+                "restore --dropped --table app.carts",
+                "erase --force",
                 "repair",
                 "leave",
                 "remove 10.0.0.3",
@@ -159,6 +162,27 @@ impl Operator {
         run_documented("starling restore monday.tar --host")?;
         run("restore monday.tar --table app.carts --merge")?;
         self.expect_rows("app.carts")
+    }
+
+    fn undo_and_erase(&self) -> Result<()> {
+        let run = |command: &str| self.run(1, &format!("starling {command} --host 10.0.0.1"));
+        self.cql("DROP TABLE app.advised")?;
+        run("restore --dropped --table app.advised")?;
+        self.expect_rows("app.advised")?;
+
+        self.cql("ALTER TABLE app.advised WITH cdc = true")?;
+        self.run(1, "starling backup - --host 10.0.0.1 > older.tar")?;
+        let time = self.run(1, "date -u +%FT%T.%6NZ")?;
+        self.cql("DELETE FROM app.advised WHERE k = 1")?;
+        self.run(1, "starling backup - --host 10.0.0.1 > later.tar")?;
+        let source = format!("older.tar --changes later.tar --until {}", time.trim());
+        run(&format!("restore {source} --table app.advised --into app.before"))?;
+        self.expect_rows("app.before")?;
+
+        self.cql("DROP TABLE app.advised")?;
+        run("erase --dropped --force")?;
+        let undo = "starling restore --dropped --table app.advised --host 10.0.0.1";
+        self.refused(1, undo, "no node keeps")
     }
 
     fn work_while_a_node_restarts(&mut self) -> Result<()> {
