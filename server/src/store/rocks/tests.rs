@@ -207,7 +207,8 @@ fn the_model_finds_the_planted_insertion_hint() {
         .unwrap();
     let errors = String::from_utf8_lossy(&output.stderr);
     eprintln!("{}\n{errors}", output.status);
-    let signs = ["differs from the model", "Corruption: ", ": Assertion "];
+    let signs =
+        ["differs from the model", "a snapshot has changed", "Corruption: ", ": Assertion "];
     let is_reported = signs.iter().any(|sign| errors.contains(sign));
     assert!(is_reported || output.status.signal() == Some(SIGSEGV));
 }
