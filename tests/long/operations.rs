@@ -106,7 +106,6 @@ impl Operator {
                 "backup --fetch /var/lib/starling/other",
                 "backup --delete /var/lib/starling/other",
                 "restore own.tar",
-                "restore --dropped --table app.carts",
                 "erase --force",
                 "repair",
                 "leave",
@@ -167,7 +166,9 @@ impl Operator {
     fn undo_and_erase(&self) -> Result<()> {
         let run = |command: &str| self.run(1, &format!("starling {command} --host 10.0.0.1"));
         self.cql("DROP TABLE app.advised")?;
-        run("restore --dropped --table app.advised")?;
+        let undo = "starling restore --dropped --table app.advised --host 10.0.0.1";
+        self.refused(WORKSTATION, undo, "only from the node's own machine")?;
+        self.run(1, undo)?;
         self.expect_rows("app.advised")?;
 
         self.cql("ALTER TABLE app.advised WITH cdc = true")?;
@@ -181,7 +182,6 @@ impl Operator {
 
         self.cql("DROP TABLE app.advised")?;
         run("erase --dropped --force")?;
-        let undo = "starling restore --dropped --table app.advised --host 10.0.0.1";
         self.refused(1, undo, "no node keeps")
     }
 
