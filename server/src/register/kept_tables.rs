@@ -68,7 +68,11 @@ impl KeptTables {
     /// Returns the names of the kept tables that `snapshot` does not serve.
     pub(super) fn names(&self, snapshot: &Snapshot) -> Vec<String> {
         let tables = self.tables.lock();
-        tables.iter().filter(|it| !it.is_in(snapshot)).map(|it| it.name.clone()).collect()
+        let unserved = tables.iter().filter(|table| !table.is_in(snapshot));
+        let mut names: Vec<_> = unserved.map(|table| table.name.clone()).collect();
+        // A table can have several table epochs.
+        names.dedup();
+        names
     }
 
     /// Prepares the store for the replacement of `known` with `next`.
