@@ -183,6 +183,9 @@ fn dropped_rows_are_given_up_when_the_disk_fills() -> Result<()> {
         io::copy(&mut io::repeat(0).take(excess), &mut ballast)?;
         Ok(client.rows("SELECT number FROM system_views.dropped_tables")?.count() == 0)
     })?;
+    // Rows in level 0 need a compaction, which begins at the latest when the reserve is reached.
+    let excess = free_bytes()?.saturating_sub(6 << 20);
+    io::copy(&mut io::repeat(0).take(excess), &mut ballast)?;
     settle_true("the space of the dropped rows", || {
         let used_bytes = LARGE_DISK_BYTES - free_bytes()? - ballast.metadata()?.len();
         Ok(used_bytes < u64::try_from(2 * AGAIN_ROWS)? * AGAIN_BYTES as u64)
@@ -190,6 +193,8 @@ fn dropped_rows_are_given_up_when_the_disk_fills() -> Result<()> {
     let refused = run_on(cluster.addresses()[0], &restore)?;
     ensure!(refused.status.code() == Some(1), "{refused:?}");
     ensure!(refused.stderr.contains("no node keeps"), "{refused:?}");
+    ballast.set_len(0)?;
+    drop(ballast);
     wait::until_true("a write to be accepted", END_LIMIT, || write_again(&mut client, 0, 1))?;
     cluster.node(0).stop()?;
     drop(mounted);
