@@ -62,6 +62,7 @@ impl Undo<'_> {
         let number = self.make_mistake(&statements.concat())?;
         let dropped_us = began_us..tick();
         let copy = table.copy_as("undone");
+        copy.history.lock().doubt_refusals_after(began_us);
         copy.history.lock().end(deletion, WriteOutcome::Refused, tick());
         table.history.lock().end(deletion, WriteOutcome::Acknowledged, tick());
         self.restore_dropped(number, &["--table", &name, "--into", "app.undone"])?;

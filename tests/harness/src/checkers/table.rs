@@ -54,14 +54,14 @@ struct Write {
     began_us: i64,
     /// `i64::MAX` without an acknowledgement.
     acknowledged_us: i64,
-    is_refused: bool,
+    refused_us: Option<i64>,
 }
 
 impl TableHistory {
     /// Records the start of a write, and returns its number.
     pub fn begin(&mut self, keys: &[RowKey], change: RowChange, began_us: i64) -> usize {
         let number = self.writes.len();
-        self.writes.push(Write { change, began_us, acknowledged_us: i64::MAX, is_refused: false });
+        self.writes.push(Write { change, began_us, acknowledged_us: i64::MAX, refused_us: None });
         for key in keys {
             self.rows.entry(*key).or_default().push(number);
         }
@@ -72,8 +72,16 @@ impl TableHistory {
     pub fn end(&mut self, number: usize, outcome: WriteOutcome, now_us: i64) {
         match outcome {
             WriteOutcome::Acknowledged => self.writes[number].acknowledged_us = now_us,
-            WriteOutcome::Refused => self.writes[number].is_refused = true,
+            WriteOutcome::Refused => self.writes[number].refused_us = Some(now_us),
             WriteOutcome::Open => {}
+        }
+    }
+
+    /// Makes the outcome of the writes that were refused after `time_us` unknown. A write that a
+    /// DROP overtakes is refused, but the dropped rows may have it.
+    pub fn doubt_refusals_after(&mut self, time_us: i64) {
+        for write in &mut self.writes {
+            write.refused_us.take_if(|refused_us| *refused_us > time_us);
         }
     }
 
@@ -111,7 +119,7 @@ impl TableHistory {
         for (key, numbers) in self.rows.range(keys) {
             let writes = numbers.iter().map(|number| self.writes[*number]);
             let writes: Vec<_> =
-                writes.filter(|it| !it.is_refused && it.began_us < state_us.end).collect();
+                writes.filter(|it| it.refused_us.is_none() && it.began_us < state_us.end).collect();
             let values = found.get(key).map_or(&[][..], Vec::as_slice);
             let violation = match writes.first().map(|write| write.change) {
                 Some(RowChange::Add(_)) => check_counter(&writes, state_us.start, values),
