@@ -45,6 +45,10 @@ impl Undo<'_> {
     /// The table's clients pause. To their model, the table was therefore never truncated.
     pub(super) fn truncate(mut self, table: &Table) -> Result<()> {
         let name = format!("app.{}", table.name);
+        // A TRUNCATE needs every member.
+        if self.outage == Outage::DuringMistake {
+            self.outage = Outage::DuringRestore;
+        }
         self.wait_for_writes(table)?;
         let _paused = table.pause();
         let number = self.make_mistake(&[format!("TRUNCATE {name}")])?;
