@@ -8,7 +8,7 @@
 //! memory are bounded. The format never changes, but the [`Packer`] may choose differently in it.
 //!
 //! ```text
-//! packed = format:u8=1  block length:number  crc32 of the block:u32  rows:number
+//! packed = format:u8=1  block length:number  hash of the block:u32  rows:number
 //!          longest row:number  shapes:number  shape of each row:column  shape*
 //! shape  = step*  end              each step appends to all rows of the shape, in their order
 //! end    = 00 | 0d                 0d appends the CRC-32 of the value
@@ -29,6 +29,8 @@
 //! bits   = width:u8  x*                                  least significant bit first
 //! ```
 //!
+//! The hash is the low half of XXH3-64, in big-endian order.
+//!
 //! A row is an internal key followed by its value. A `number` is LEB128, and `signed` is its zigzag
 //! form. Integers have 64 bits and wrap around. In `01`, `bits` has no `x` for the first row. The
 //! pairs replace those that are too wide, each at a distance in rows from the previous one.
@@ -38,11 +40,13 @@
 
 mod block;
 mod integers;
+mod narrow;
 mod pack;
 mod shapes;
 mod split;
 mod unpack;
 
+pub use narrow::is_narrow;
 pub use pack::Packer;
 pub use unpack::{UnpackError, Unpacker, block_len};
 
@@ -85,6 +89,14 @@ impl Checksums {
         hasher.update(bytes);
         hasher.finalize().to_be_bytes()
     }
+}
+
+/// Returns the checksum of a whole block.
+///
+/// It is no CRC-32, because unpacking gives a wrong value a matching CRC-32 of its own. Both errors
+/// would cancel out in one of 65 536 cases.
+fn block_hash(block: &[u8]) -> u32 {
+    (twox_hash::XxHash3_64::oneshot(block) & 0xffff_ffff) as u32
 }
 
 /// Converts a length or an index, unless it exceeds `max`.

@@ -75,9 +75,10 @@ impl<'a> BlockReader<'a> {
     #[inline]
     pub(super) fn read_into(&mut self, rows: &mut Vec<u8>) -> Option<Entry<'a>> {
         let offset = self.offset();
-        let shared = at_most(self.entries.number().ok()?, self.key_len)?;
-        let unshared = at_most(self.entries.number().ok()?, ROW_LEN_MAX)?;
-        let value_len = at_most(self.entries.number().ok()?, ROW_LEN_MAX)?;
+        let [shared, unshared, value_len] = self.read_lengths()?;
+        if shared > self.key_len {
+            return None;
+        }
         let bytes = self.entries.take((unshared + value_len) as u64).ok()?;
         let key_len = shared + unshared;
 
@@ -100,6 +101,17 @@ impl<'a> BlockReader<'a> {
         self.count += 1;
         let new_key_len = if is_restart { 0 } else { unshared };
         Some(Entry { key_len, new_key_len, value: &bytes[unshared..] })
+    }
+
+    #[inline]
+    fn read_lengths(&mut self) -> Option<[usize; 3]> {
+        let (bytes, rest) = self.entries.rest().split_first_chunk::<3>()?;
+        if bytes[0] | bytes[1] | bytes[2] < 0x80 {
+            self.entries = Reader::new(rest);
+            return Some(bytes.map(usize::from));
+        }
+        let mut length = || at_most(self.entries.number().ok()?, ROW_LEN_MAX);
+        Some([length()?, length()?, length()?])
     }
 }
 

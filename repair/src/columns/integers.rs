@@ -136,22 +136,24 @@ fn put_scaled(out: &mut Vec<u8>, values: &[u64], scaled: &mut Vec<u64>) {
             return put_plain(out, scaled);
         }
     }
-    let base = values.iter().copied().fold(u64::MAX, u64::min);
-    let to_thousands =
-        |value: u64| (value - base).is_multiple_of(1000).then(|| (value - base) / 1000);
-    if scale(values, scaled, to_thousands) {
-        out.push(THOUSANDS);
-        put_number(out, base);
-        return put_plain(out, scaled);
+    // The first and the last value rule out most columns, before the least one is searched.
+    if values[0].abs_diff(values[values.len() - 1]).is_multiple_of(1000) {
+        let base = values.iter().copied().fold(u64::MAX, u64::min);
+        let thousands = |offset: u64| offset.is_multiple_of(1000).then_some(offset / 1000);
+        if scale(values, scaled, |value| thousands(value - base)) {
+            out.push(THOUSANDS);
+            put_number(out, base);
+            return put_plain(out, scaled);
+        }
     }
     put_plain(out, values);
 }
 
 /// Fills `scaled`, and returns whether all values could be converted.
 fn scale(values: &[u64], scaled: &mut Vec<u64>, convert: impl Fn(u64) -> Option<u64>) -> bool {
-    scaled.clear();
-    scaled.extend(values.iter().map_while(|value| convert(*value)));
-    scaled.len() == values.len()
+    scaled.resize(values.len(), 0);
+    let mut pairs = values.iter().zip(scaled);
+    pairs.all(|(value, scaled)| convert(*value).map(|small| *scaled = small).is_some())
 }
 
 #[expect(clippy::cast_possible_truncation, reason = "the result is converted back and compared")]
@@ -210,11 +212,13 @@ impl Differences {
         strides.sort_unstable();
         let stride = strides[SAMPLES / 2].cast_unsigned();
 
+        let all_bits = deviations(values, stride).fold(0, |bits, deviation| bits | deviation);
         let mut counts = [0_usize; 65];
-        let mut all_bits = 0;
-        for deviation in deviations(values, stride) {
-            counts[usize::from(width(deviation))] += 1;
-            all_bits |= deviation;
+        // Most clustering times rise evenly, and need no counting.
+        if all_bits != 0 {
+            for deviation in deviations(values, stride) {
+                counts[usize::from(width(deviation))] += 1;
+            }
         }
         let mut best = Self { stride, width: 0, bits: usize::MAX };
         // The stride and the end of the exceptions take about three bytes.

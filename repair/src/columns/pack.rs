@@ -6,7 +6,7 @@ use super::block::{SEQUENCE_LEN, shared_len};
 use super::integers::ColumnWriter;
 use super::shapes::{FIXED_LEN_MAX, Layout, Shapes};
 use super::split::{Field, Kind};
-use super::{BLOCK_LEN_MAX, FORMAT, SLACK, STEPS_MAX, low_byte, step};
+use super::{BLOCK_LEN_MAX, FORMAT, SLACK, STEPS_MAX, block_hash, low_byte, step};
 use crate::codec::{Reader, put_number};
 
 const SEQUENCE_MASK: u64 = (1 << (8 * SEQUENCE_LEN)) - 1;
@@ -45,7 +45,7 @@ impl Packer {
         out.clear();
         out.push(FORMAT);
         put_number(out, block.len() as u64);
-        out.extend_from_slice(&crc32fast::hash(block).to_be_bytes());
+        out.extend_from_slice(&block_hash(block).to_be_bytes());
         put_number(out, rows.len() as u64);
         put_number(out, layouts.iter().map(|layout| layout.outline.len).max()? as u64);
         put_number(out, first_layouts.len() as u64);
@@ -135,16 +135,17 @@ impl<'a> Shape<'a> {
     }
 
     fn put_strings(self, steps: &mut Steps, index: usize) {
-        let with_shared = || {
-            self.values(index).scan(&[][..], |previous, string| {
-                Some((string, shared_len(std::mem::replace(previous, string), string)))
-            })
-        };
         steps.put_column(step::STRING, self.values(index).map(|string| string.len() as u64));
-        steps.columns.put(&mut steps.out, with_shared().map(|(_, shared)| shared as u64));
-        for (string, shared) in with_shared() {
-            steps.out.extend_from_slice(&string[shared..]);
-        }
+        let Steps { out, columns, strings, .. } = steps;
+        let mut previous: &[u8] = &[];
+        let shared = self.values(index).map(|string| {
+            let shared = shared_len(previous, string);
+            strings.extend_from_slice(&string[shared..]);
+            previous = string;
+            shared as u64
+        });
+        columns.put(out, shared);
+        out.append(strings);
     }
 
     /// Returns a part of a field if it is the same in all rows.
@@ -188,6 +189,8 @@ struct Steps {
     out: Vec<u8>,
     /// Adjacent constant fields, which are written before the next step.
     literal: Vec<u8>,
+    /// The bytes of a column of strings, which follow its lengths.
+    strings: Vec<u8>,
     /// The number of steps in the current shape.
     count: usize,
     columns: ColumnWriter,

@@ -150,6 +150,28 @@ fn a_damaged_packed_block_never_unpacks_to_other_bytes() {
 }
 
 #[test]
+fn a_wrong_value_is_noticed_although_the_crc_of_its_block_is_right() {
+    let mut entries = series(40, lww_point);
+    let original = block(&entries);
+    let value = entries[20].1.clone();
+    let with_double = |seed| {
+        let mut wrong = [&value[..value.len() - 12], &noise(seed).to_be_bytes()].concat();
+        seal(&mut wrong);
+        wrong
+    };
+    let crc = crc32fast::hash(&value);
+    let mut wrong_values = (0..1 << 20).map(with_double);
+    entries[20].1 = wrong_values.find(|wrong| crc32fast::hash(wrong) == crc).unwrap();
+    let wrong = block(&entries);
+    assert_eq!(crc32fast::hash(&wrong), crc32fast::hash(&original));
+
+    // The format, the length and the checksum take seven bytes.
+    let mut packed = Packer::default().pack(&wrong).unwrap().to_vec();
+    packed[..7].copy_from_slice(&Packer::default().pack(&original).unwrap()[..7]);
+    assert!(matches!(unpack(&packed), Err(UnpackError::Mismatch { .. })));
+}
+
+#[test]
 fn errors_name_their_cause() {
     let mut packed = golden_block();
     let mut short = vec![0; block_len(&packed).unwrap() - 1];

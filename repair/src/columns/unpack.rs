@@ -9,7 +9,7 @@ use super::block::{SEQUENCE_LEN, write_block};
 use super::integers::ColumnReader;
 use super::{
     BLOCK_LEN_MAX, Checksums, FORMAT, ROW_LEN_MAX, ROWS_MAX, SHAPES_MAX, SLACK, STEPS_MAX, at_most,
-    step,
+    block_hash, step,
 };
 use crate::codec::Reader;
 
@@ -67,7 +67,7 @@ impl Unpacker {
         let stored = u32::from_be_bytes(reader.array().map_err(|_| UnpackError::Malformed)?);
         self.read_rows(reader.rest()).ok_or(UnpackError::Malformed)?;
         self.slots.write_block(block).ok_or(UnpackError::Malformed)?;
-        let computed = crc32fast::hash(block);
+        let computed = block_hash(block);
         if computed == stored { Ok(()) } else { Err(UnpackError::Mismatch { stored, computed }) }
     }
 
@@ -184,10 +184,10 @@ impl Slots {
 
     /// Makes the rows of `shape` the members.
     fn select(&mut self, shapes: &[u64], shape: u64) {
-        let slot_len = self.slot_len;
         self.members.clear();
-        self.members.extend((0..shapes.len()).map(|row| Member { row, cursor: row * slot_len }));
-        self.members.retain(|member| shapes[member.row] == shape);
+        for (row, _) in shapes.iter().enumerate().filter(|(_, own)| **own == shape) {
+            self.members.push(Member { row, cursor: row * self.slot_len });
+        }
         self.advance = 0;
     }
 
