@@ -483,7 +483,7 @@ impl Maintenance for RocksEngine {
         self.runs_of_small_tables()
     }
 
-    fn compact_emptied(&self, family: Family, range: &KeyRange) -> Result<(), EngineError> {
+    fn compact_emptied(&self, family: Family, range: &KeyRange) -> Result<bool, EngineError> {
         self.flush_and_compact(family, range)
     }
 

@@ -175,17 +175,14 @@ fn dropped_rows_are_given_up_when_the_disk_fills() -> Result<()> {
     let restore = ["restore", "--dropped", "--table", "app.t", "--dry-run"];
     ensure!(cluster.command(0, &restore)?.contains(&(2 * AGAIN_ROWS).to_string()));
 
-    // Less than a tenth of the disk stays free, but more than the reserve. The node also frees
-    // space by deleting its WAL files, so the ballast grows until the rows are given up.
+    // Less than a tenth of the disk stays free. The node also frees space by deleting its WAL
+    // files, so the ballast grows until the rows are given up.
     let mut ballast = fs::File::create(data.join("ballast"))?;
     settle_true("the rows to be given up", || {
         let excess = free_bytes()?.saturating_sub(LARGE_DISK_BYTES / 16);
         io::copy(&mut io::repeat(0).take(excess), &mut ballast)?;
         Ok(client.rows("SELECT number FROM system_views.dropped_tables")?.count() == 0)
     })?;
-    // Rows in level 0 need a compaction, which begins at the latest when the reserve is reached.
-    let excess = free_bytes()?.saturating_sub(6 << 20);
-    io::copy(&mut io::repeat(0).take(excess), &mut ballast)?;
     settle_true("the space of the dropped rows", || {
         let used_bytes = LARGE_DISK_BYTES - free_bytes()? - ballast.metadata()?.len();
         Ok(used_bytes < u64::try_from(2 * AGAIN_ROWS)? * AGAIN_BYTES as u64)

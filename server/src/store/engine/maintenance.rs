@@ -103,12 +103,14 @@ pub trait Maintenance: Send + Sync {
     }
 
     /// Frees the rest of the space of a range whose keys were all or mostly deleted, including that
-    /// in the WAL. Does nothing if that gains too little. This is slow.
+    /// in the WAL. Does nothing if that gains too little, or if keys are left and the range is too
+    /// large for the free space. Returns `false` if it must wait for a reader or for space. This is
+    /// slow.
     ///
     /// # Errors
-    /// A disk error.
-    fn compact_emptied(&self, _family: Family, _range: &KeyRange) -> Result<(), EngineError> {
-        Ok(())
+    /// A disk error, or the compaction did not finish.
+    fn compact_emptied(&self, _family: Family, _range: &KeyRange) -> Result<bool, EngineError> {
+        Ok(true)
     }
 
     /// Prepares a [rewrite](crate::upkeep::rewrite) of what was written up to `sequence`. Returns

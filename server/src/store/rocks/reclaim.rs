@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 use rocksdb::{BottommostLevelCompaction, CompactOptions, LiveFile, properties};
-use schema::KeyRange;
+use schema::{KeyRange, Order};
 
 use super::open::{level_bytes, rows_in_memory};
 use super::room::free_bytes;
@@ -28,6 +28,10 @@ pub(super) struct ReclaimState {
     log_bytes: AtomicU64,
     /// Whether a range was deleted since then.
     has_removed: AtomicBool,
+    /// The sequence number after the last range whose `SSTables` were deleted.
+    dropped_at: AtomicU64,
+    /// The bytes written to the WAL by the time of the last flush for an emptied range.
+    flushed_log_bytes: AtomicU64,
     /// One more than the number of sorted files written when no run of small ones was left.
     pub(super) unfragmented_at: AtomicU64,
     /// The range deletions that were admitted to the memtable of the rows, and its entries then.
@@ -96,7 +100,7 @@ impl RocksEngine {
         }
         let before = free_bytes(&self.path)?;
         // The flush also frees the WAL files.
-        self.flush()?;
+        self.flush().inspect_err(|_| self.reclaimed.note_removed())?;
         let mut how = CompactOptions::default();
         how.set_exclusive_manual_compaction(true);
         let mut behind = None;
@@ -130,22 +134,52 @@ impl RocksEngine {
         &self,
         family: Family,
         range: &KeyRange,
-    ) -> Result<(), EngineError> {
-        let in_memory = properties::CUR_SIZE_ALL_MEM_TABLES;
-        let in_memory = self.db.property_int_value_cf(self.family(family), in_memory);
-        if in_memory.map_err(read_error)? >= Some(WORTH_BYTES) {
+    ) -> Result<bool, EngineError> {
+        // A compaction would copy the deleted keys for an older snapshot.
+        if self.has_snapshot_before(self.reclaimed.dropped_at.load(Ordering::Relaxed))? {
+            return Ok(false);
+        }
+        let written = self.stats().log_bytes;
+        let unflushed = match family {
+            // The other families keep WAL files with rows that have long left their memtable.
+            Family::Rows => written - self.reclaimed.flushed_log_bytes.load(Ordering::Relaxed),
+            _ => self.size_of(family, properties::CUR_SIZE_ALL_MEM_TABLES)?,
+        };
+        if unflushed >= WORTH_BYTES {
             // A WAL file is deleted only when no family needs it.
             self.flush()?;
+            self.reclaimed.flushed_log_bytes.fetch_max(written, Ordering::Relaxed);
         }
         let bytes = self.bytes_of(family, range);
-        if bytes >= EMPTIED_BYTES_MIN && free_bytes(&self.path)? / 2 > bytes {
-            self.compact_range(family, range);
+        if bytes < EMPTIED_BYTES_MIN {
+            return Ok(true);
         }
-        Ok(())
+        let is_large = free_bytes(&self.path)? / 2 <= bytes;
+        if is_large && !self.rows(family, range, Order::Forward, 1)?.is_empty() {
+            return Ok(true);
+        }
+        // The compaction also writes the other keys of the range's files.
+        let stored = self.size_of(family, properties::LIVE_SST_FILES_SIZE)?;
+        let others = stored.saturating_sub(bytes).min(self.compaction_bytes_of(family));
+        self.room_for(0, others.saturating_add(self.options.floor_bytes))?;
+        let end = range.end().map(|end| &end[..]);
+        let compacted = self.compact_checked(family, range.start(), end, false);
+        if compacted.is_err() {
+            // Once a compaction has filled the disk, RocksDB refuses large ones until the free
+            // space exceeds the input of the last one that it has begun. So it gets a small one.
+            self.compact_range(Family::Register, &KeyRange::all());
+        }
+        compacted.map(|()| true)
+    }
+
+    fn size_of(&self, family: Family, name: &properties::PropName) -> Result<u64, EngineError> {
+        let bytes = self.db.property_int_value_cf(self.family(family), name);
+        Ok(bytes.map_err(read_error)?.unwrap_or(0))
     }
 
     /// Deletes the `SSTables` that are entirely inside a deleted range.
     pub(super) fn drop_tables(&self, family: Family, range: &KeyRange) -> Result<(), EngineError> {
+        self.reclaimed.dropped_at.fetch_max(self.sequence(), Ordering::Relaxed);
         // For an open range, use a bound above every real key.
         let end = range.end().map_or_else(|| vec![u8::MAX; 64], |end| just_before(end));
         if *range.start() < end {
@@ -201,8 +235,32 @@ fn just_before(end: &[u8]) -> Vec<u8> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::clock::Random;
     use crate::fixture::{commit_unsynced, open_rocks};
-    use crate::store::engine::{Batch, Durability};
+    use crate::store::engine::{Batch, Durability, Tier};
+
+    #[test]
+    fn a_deleted_range_leaves_level_0_and_the_wal_once_no_snapshot_sees_it() {
+        let (folder, engine) = open_rocks();
+        let random = Random::seeded(1);
+        let range = KeyRange::prefix("a");
+        let value: Vec<u8> = (0..1 << 18).flat_map(|_| random.next_u64().to_le_bytes()).collect();
+        // This record keeps the WAL file after the flush of the rows.
+        commit_unsynced(&engine, |batch| batch.put(Family::Local, "key", "record"));
+        commit_unsynced(&engine, |batch| batch.put(Family::Rows, "ab", value));
+        engine.db.flush_cf(engine.family(Family::Rows)).unwrap();
+        let reader = engine.snapshot(Tier::Disk).unwrap();
+        engine.remove_range(Family::Rows, &range).unwrap();
+        engine.reclaim_range(Family::Rows, &range).unwrap();
+        assert_eq!(engine.compact_emptied(Family::Rows, &range), Ok(false));
+        drop(reader);
+        assert_eq!(engine.compact_emptied(Family::Rows, &range), Ok(true));
+        // This waits for the deletion of the files.
+        drop(engine);
+        let files = std::fs::read_dir(folder.path()).unwrap();
+        let bytes: u64 = files.map(|file| file.unwrap().metadata().unwrap().len()).sum();
+        assert!(bytes < 1 << 20, "{bytes}");
+    }
 
     #[test]
     fn a_memtable_admits_only_a_few_short_range_deletions() {
@@ -226,7 +284,7 @@ mod tests {
         engine.commit(&written, Durability::Unsynced).unwrap();
         let before = engine.sequence();
         engine.commit(&purged, Durability::Unsynced).unwrap();
-        let rows = engine.rows(Family::Rows, &KeyRange::all(), schema::Order::Forward, 99).unwrap();
+        let rows = engine.rows(Family::Rows, &KeyRange::all(), Order::Forward, 99).unwrap();
         let keys: Vec<_> = rows.iter().map(|(key, _)| key[0]).collect();
         assert_eq!((keys, engine.sequence() - before), (vec![0, 7, 99], 2));
     }

@@ -32,7 +32,7 @@ const PADDING_BYTES: usize = 128 << 10;
 impl RocksEngine {
     /// See [`crate::store::engine::Maintenance::begin_rewrite`].
     pub(super) fn flush_for_rewrite(&self, sequence: u64) -> Result<bool, EngineError> {
-        if self.number("rocksdb.oldest-snapshot-sequence")? < sequence {
+        if self.has_snapshot_before(sequence)? {
             return Ok(false);
         }
         self.flush()?;
@@ -97,6 +97,11 @@ impl RocksEngine {
         self.without_live_tables(left.collect())
     }
 
+    /// Whether a reader has a snapshot that is older than `sequence`.
+    pub(super) fn has_snapshot_before(&self, sequence: u64) -> Result<bool, EngineError> {
+        Ok(self.number("rocksdb.oldest-snapshot-sequence")? < sequence)
+    }
+
     /// Adds a long key to the manifest, as the bounds of an `SSTable` that is dropped at once.
     /// RocksDB starts a new manifest only at a size limit, which the bindings cannot change.
     fn pad_manifest(&self, is_exclusive: bool) -> Result<(), EngineError> {
@@ -107,7 +112,7 @@ impl RocksEngine {
 
     /// Compacts the keys from `start` to `end`, both included, into new files of the lowest level.
     /// The bindings drop the result of a compaction, so this looks for its traces.
-    fn compact_checked(
+    pub(super) fn compact_checked(
         &self,
         family: Family,
         start: &[u8],
