@@ -104,11 +104,10 @@ pub trait Maintenance: Send + Sync {
 
     /// Frees the rest of the space of a range whose keys were all or mostly deleted, including that
     /// in the WAL. Does nothing if that gains too little, or if keys are left and the range is too
-    /// large for the free space. Returns `false` if it must wait for a reader or for space. This is
-    /// slow.
+    /// large for the free space. Returns `false` if it must wait for a reader. This is slow.
     ///
     /// # Errors
-    /// A disk error, or the compaction did not finish.
+    /// A disk error, a lack of space, or the compaction did not finish.
     fn compact_emptied(&self, _family: Family, _range: &KeyRange) -> Result<bool, EngineError> {
         Ok(true)
     }
@@ -167,6 +166,15 @@ pub trait Maintenance: Send + Sync {
     fn copy_to(&self, _folder: &Path) -> Result<(), EngineError> {
         let reason = "a store in memory has no files".to_owned();
         Err(EngineError::Io { kind: io::ErrorKind::Unsupported, reason })
+    }
+
+    /// Packs the blocks of narrow rows in all later `SSTables`. The data directory must have
+    /// [`PACKED_FORMAT`](crate::store::identity::PACKED_FORMAT).
+    ///
+    /// # Errors
+    /// A disk error.
+    fn start_packing(&self) -> Result<(), EngineError> {
+        Ok(())
     }
 
     /// Cancels all compactions for good, and fails the calls that wait for one. A process that exits
