@@ -127,7 +127,12 @@ pub fn open(
     let directory = DataDirectory::lock(path)?;
     rocks::sectors::replace_unreadable(&directory.rows_path(), false)?;
     let format = identity::refuse_newer_format(&directory)?;
-    let packs = options.packs && format >= identity::PACKED_FORMAT;
+    let may_pack = match format {
+        Some(format) => format >= identity::PACKED_FORMAT,
+        // A salvage would otherwise unpack the whole store, which may not fit on the disk.
+        None => rocks::packing::is_used_in(&directory),
+    };
+    let packs = options.packs && may_pack;
     let options = RocksOptions { packs, ..options.clone() };
     rocks::packing::configure(&options);
     let salvage = Salvage::of(directory.path(), directory.rows_path(), &options);

@@ -396,7 +396,7 @@ impl Committer {
 
     /// See [`Identity::raise_format`].
     fn raise_format(&self) -> Result<StoreIdentity, EngineError> {
-        self.identity.lock().raise_format()?;
+        self.identity.lock().raise_format(self.engine.as_ref())?;
         Ok(self.store_identity())
     }
 

@@ -221,15 +221,15 @@ enum RecordState {
     Record(Record),
 }
 
-/// Returns the format of a data directory, and rejects one that a later release wrote. Call this
-/// before the rows are opened.
-pub fn refuse_newer_format(files: &dyn Directory) -> Result<u32, IdentityError> {
+/// Rejects a data directory that a later release wrote, and otherwise returns the format in its
+/// file, if that is readable. Call this before the rows are opened.
+pub fn refuse_newer_format(files: &dyn Directory) -> Result<Option<u32>, IdentityError> {
     match read(files.read(NAME)?.as_deref()) {
         RecordState::Newer { format } => {
             Err(IdentityError::NewerFormat { found: format, known: PACKED_FORMAT })
         }
-        RecordState::Record(record) => Ok(record.format),
-        RecordState::Nothing | RecordState::Damage => Ok(FIRST_FORMAT),
+        RecordState::Record(record) => Ok(Some(record.format)),
+        RecordState::Nothing | RecordState::Damage => Ok(None),
     }
 }
 
@@ -381,12 +381,12 @@ impl Identity {
         Ok(())
     }
 
-    /// Gives the data directory [`PACKED_FORMAT`]. The copy in the rows follows at the next start.
-    pub fn raise_format(&mut self) -> Result<(), EngineError> {
+    /// Gives the data directory [`PACKED_FORMAT`].
+    pub fn raise_format(&mut self, engine: &dyn Engine) -> Result<(), EngineError> {
         if self.format < PACKED_FORMAT {
             let StoreIdentity { host, store, .. } = self.current;
             let record = Record { format: PACKED_FORMAT, host, store, counter: self.counter };
-            self.files.replace(NAME, &record.encode())?;
+            self.write_copies(engine, record, Batch::default())?;
             self.format = PACKED_FORMAT;
         }
         Ok(())
@@ -409,15 +409,25 @@ impl Identity {
         {
             suspect_ranges::note(engine, vec![KeyRange::all()])?;
         }
-        let bytes = Record { format: self.format, host, store, counter: self.counter }.encode();
-        batch.put(Family::Local, NAME, bytes.clone());
-        engine.commit(&batch, Durability::Synced)?;
-        self.files.replace(NAME, &bytes)?;
+        let record = Record { format: self.format, host, store, counter: self.counter };
+        self.write_copies(engine, record, batch)?;
         if engine.maintenance().recovery() == Recovery::Whole {
             Ok(())
         } else {
             engine.maintenance().settle()
         }
+    }
+
+    fn write_copies(
+        &self,
+        engine: &dyn Engine,
+        record: Record,
+        mut batch: Batch,
+    ) -> Result<(), EngineError> {
+        let bytes = record.encode();
+        batch.put(Family::Local, NAME, bytes.clone());
+        engine.commit(&batch, Durability::Synced)?;
+        self.files.replace(NAME, &bytes)
     }
 }
 

@@ -181,14 +181,16 @@ fn a_raised_format_keeps_the_store_id_and_is_never_lowered() {
     let mut lab = Lab::new();
     let mut identity = lab.boot().unwrap();
     let store = identity.store_identity().store;
-    assert_eq!(refuse_newer_format(&lab.disk), Ok(1));
-    identity.raise_format().unwrap();
-    assert_eq!(refuse_newer_format(&lab.disk), Ok(2));
+    assert_eq!(refuse_newer_format(&lab.disk), Ok(Some(1)));
+    identity.raise_format(&lab.engine).unwrap();
+    let stored = lab.engine.get(Family::Local, NAME.as_bytes()).unwrap();
+    assert_eq!(Record::decode(stored.as_deref()), Some(lab.record()));
+    assert_eq!(refuse_newer_format(&lab.disk), Ok(Some(2)));
     drop(identity);
     assert_eq!(lab.boot().unwrap().store_identity().store, store);
     lab.disk.remove(NAME).unwrap();
     lab.boot().unwrap();
-    assert_eq!(refuse_newer_format(&lab.disk), Ok(2));
+    assert_eq!(refuse_newer_format(&lab.disk), Ok(Some(2)));
 }
 
 #[test]

@@ -25,13 +25,18 @@ use librocksdb_sys as _;
 use repair::columns::{self, Packer, Unpacker};
 use rocksdb::Options;
 
+use super::leave_out::{PROPERTIES_BYTES_MAX, is_table, list, tail_contains};
 use super::open::{assign, rows_in_memory};
 use super::{RocksEngine, RocksOptions, read_error};
 use crate::faults::{Faults, plant};
+use crate::store::directory::DataDirectory;
 use crate::store::engine::{EngineError, EngineStats, Family};
 
 /// The error of `packing.cc` for [`Unpacked::Undecodable`].
 pub(super) const UNDECODABLE: &str = "cannot unpack a block";
+
+/// The name under which `packing.cc` registers the codec.
+const MANAGER: &str = "StarlingColumns1";
 
 static PACKED_BLOCKS: AtomicU64 = AtomicU64::new(0);
 static PACK_FAILURES: AtomicU64 = AtomicU64::new(0);
@@ -82,6 +87,13 @@ pub(in crate::store) fn configure(options: &RocksOptions) {
     _ = FAULTS.set(options.faults);
 }
 
+/// Whether a readable `SSTable` of the directory names the codec.
+pub(in crate::store) fn is_used_in(directory: &DataDirectory) -> bool {
+    let files = list(&directory.rows_path()).unwrap_or_default();
+    let mut tables = files.iter().filter(|path| is_table(path));
+    tables.any(|table| tail_contains(table, PROPERTIES_BYTES_MAX, MANAGER.as_bytes()) == Ok(true))
+}
+
 /// Adds packing to the options of the rows.
 pub(super) fn enable(rows: Options, options: &RocksOptions) -> Options {
     let settings = settings(options).map(|(name, value)| format!("{name}={value}"));
@@ -95,7 +107,7 @@ pub(super) fn add_counts(stats: &mut EngineStats) {
 
 fn settings(options: &RocksOptions) -> [(&'static str, String); 3] {
     [
-        ("compression_manager", "StarlingColumns1".to_owned()),
+        ("compression_manager", MANAGER.to_owned()),
         ("block_based_table_factory", "{flush_block_policy_factory=StarlingBlocks}".to_owned()),
         // Levels are sized in bytes, and packed ones hold several times the rows. With the usual
         // size, each compaction of level 0 would rewrite that many more of them.
