@@ -1,5 +1,5 @@
 //! Replica convergence: dotted version vectors, siblings, last-write-wins cells, hints, Merkle
-//! trees, anti-entropy and the change stream. It also packs stored blocks of rows into columns.
+//! trees, anti-entropy and the change stream.
 //!
 //! The crate is pure: no async, no clock, no randomness, no I/O.
 
@@ -10,7 +10,6 @@ mod renumber;
 pub mod bucket;
 pub mod cells;
 pub mod changes;
-pub mod columns;
 pub mod compare;
 pub mod completeness;
 pub mod expiry;

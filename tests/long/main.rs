@@ -35,7 +35,6 @@ mod memory_limits;
 mod monitoring;
 mod operations;
 mod overload;
-mod packed;
 mod pipelined;
 #[cfg(test)]
 mod power_disk;

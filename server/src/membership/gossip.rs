@@ -312,8 +312,7 @@ fn read_metadata<'a>(value_of: impl Fn(&str) -> Option<&'a str>) -> Option<PeerM
 }
 
 fn write_bound(store: StoreId, bound_us: i64) -> String {
-    let number = store.0;
-    format!("{number:x}.{bound_us}")
+    format!("{:x}.{bound_us}", store.0)
 }
 
 fn read_bound(value: &str) -> Option<(StoreId, i64)> {

@@ -103,12 +103,7 @@ impl Store {
         rule: R,
     ) -> Result<Vec<Stamped>, Refused<WriteFailure>> {
         let stamp = self.stamp_mutation(changes, rule);
-        let made = self.committer.run(stamp)??;
-        let mut stamped = made.stamped.clone();
-        for (at, (_, row)) in made.last_results.iter().zip(&made.rows) {
-            stamped[*at].row = Siblings::decode(row).expect("the stamp has encoded it");
-        }
-        Ok(stamped)
+        Ok(self.committer.run(stamp)??.stamped.clone())
     }
 
     /// The mutation that stamps these changes, without limits.

@@ -1,20 +1,33 @@
-//! A running Cassandra cluster, and its warm-up.
+//! Benchmarks a running Cassandra cluster, after warming it up.
 //!
 //! The JVM compiles code while it runs, and a cold node uses several times the CPU of a warm one.
-//! The workloads of the mix are therefore repeated until their cost stops falling.
+//! The workloads are therefore repeated until their cost stops falling.
 
-use std::net::IpAddr;
+use std::env;
 use std::time::Duration;
-use std::{env, fs};
 
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 use harness::wait;
 
-use super::lockstep::{self, Side};
-use super::median;
-use super::mix::{self, TURN_MAX, WORKLOADS};
+use super::{Cost, Costs, bench, median};
 
-/// The default of `WARM_UP_S`. No further pass starts after this time.
+/// The workloads that need no feature of Starling, and the names under which they are recorded.
+const WORKLOADS: [(&str, &str); 9] = [
+    ("write", "cassandra write"),
+    ("read", "cassandra read"),
+    ("partition", "cassandra partition"),
+    ("partition-mixed", "cassandra mixed"),
+    ("scan", "cassandra scan"),
+    ("cas", "cassandra cas"),
+    ("read-in", "cassandra read-in"),
+    ("slice", "cassandra slice"),
+    ("batch", "cassandra batch"),
+];
+
+/// How long each workload runs in one pass of the warm-up.
+const PASS: [&str; 2] = ["--seconds", "10"];
+
+/// No further pass starts after this time.
 const WARM_UP_MAX: Duration = Duration::from_mins(20);
 
 /// The number of passes whose median is compared with that of the passes before them.
@@ -23,58 +36,51 @@ const WINDOW: usize = 3;
 /// A cost that falls by less than this share is steady.
 const GAIN_MIN: f64 = 0.03;
 
-/// The unit of CPU times in `/proc`.
-const TICKS_PER_SECOND: f64 = 100.0;
-
 /// A running Cassandra cluster.
-#[derive(Clone)]
 pub(super) struct Cassandra {
-    pub(super) nodes: Vec<IpAddr>,
-    pids: String,
+    host: String,
+    pids: Vec<String>,
 }
 
 impl Cassandra {
     /// Returns the cluster that `CASSANDRA` and `CASSANDRA_PIDS` name, if any.
-    pub(super) fn from_environment() -> Result<Option<Self>> {
-        let Ok(nodes) = env::var("CASSANDRA") else { return Ok(None) };
-        let nodes = nodes.split(',').map(str::parse).collect::<Result<_, _>>();
-        let nodes = nodes.context("CASSANDRA must list IP addresses, separated by commas")?;
-        let pids = env::var("CASSANDRA_PIDS").context("set CASSANDRA_PIDS to the process ids")?;
-        Ok(Some(Self { nodes, pids }))
+    pub(super) fn from_environment() -> Option<Self> {
+        let pids = env::var("CASSANDRA_PIDS").unwrap_or_default();
+        let pids = pids.split(',').filter(|pid| !pid.is_empty()).map(str::to_owned).collect();
+        Some(Self { host: env::var("CASSANDRA").ok()?, pids })
     }
 
     /// Repeats the workloads until all their costs are steady, or until the time limit.
-    pub(super) fn warm_up(&self) -> Result<()> {
-        let mut sides = [Side::cassandra(self)?];
-        mix::set_up(&mut sides, "lww")?;
-        let limit = wait::duration_of("WARM_UP_S", WARM_UP_MAX)?;
+    pub(super) fn warm_up(&self, starling: &str) -> Result<()> {
         let begun = wait::now();
         let mut histories = WORKLOADS.map(|_| Vec::new());
         while !histories.iter().all(|history| is_steady(history)) {
-            if begun.elapsed() >= limit {
-                println!("\nCassandra was still warming up after {limit:?}.");
+            if begun.elapsed() >= WARM_UP_MAX {
+                println!("Cassandra was still warming up after {WARM_UP_MAX:?}.\n");
                 break;
             }
-            for (workload, history) in WORKLOADS.iter().zip(&mut histories) {
-                let cpu_us = lockstep::measure(&mut sides, workload, 2 * TURN_MAX)?.cpu_us(0);
-                eprintln!("warming Cassandra: {}, {cpu_us:.0} µs", workload.name);
-                history.push(cpu_us);
+            for ((workload, _), history) in WORKLOADS.iter().zip(&mut histories) {
+                let Cost { cpu_us, per_second } = self.bench(starling, workload, &PASS)?;
+                eprintln!("warming Cassandra: {workload}, {cpu_us:.0} µs, {per_second:.0}/s");
+                // Without process ids the CPU time is unknown, so the elapsed time replaces it.
+                history.push(if cpu_us.is_nan() { 1e6 / per_second } else { cpu_us });
             }
         }
         Ok(())
     }
 
-    /// Returns the CPU time of all nodes. Unlike Starling's, they have no metric for it.
-    pub(super) fn cpu_seconds(&self) -> Result<f64> {
-        let mut ticks = 0.0;
-        for pid in self.pids.split(',') {
-            let stat = fs::read_to_string(format!("/proc/{pid}/stat"))
-                .with_context(|| format!("CASSANDRA_PIDS: there is no process {pid:?}"))?;
-            // The command name may contain any character, and ends at the last parenthesis.
-            let fields = stat.rsplit(')').next().unwrap_or_default().split_whitespace();
-            ticks += fields.skip(11).take(2).map(str::parse::<f64>).sum::<Result<f64, _>>()?;
+    /// Runs one round, and adds its costs.
+    pub(super) fn measure(&self, starling: &str, costs: &mut Costs) -> Result<()> {
+        for (workload, name) in WORKLOADS {
+            costs.note(name, self.bench(starling, workload, &[])?);
         }
-        Ok(ticks / TICKS_PER_SECOND)
+        Ok(())
+    }
+
+    fn bench(&self, starling: &str, workload: &str, more: &[&str]) -> Result<Cost> {
+        let mut options = [&["--plain"], more].concat();
+        options.extend(self.pids.iter().flat_map(|pid| ["--pid", pid]));
+        bench(starling, &self.host, workload, &options)
     }
 }
 

@@ -1,5 +1,6 @@
 //! The planted bugs of the coordinator that need code of their own. See [`crate::faults`].
 
+use repair::version::Change;
 use ring::Tally;
 use schema::{PartitionWrite, ReplicaMutation};
 
@@ -23,7 +24,7 @@ impl Coordinator {
         plant!(self.faults, OrderByArrival, {
             for change in &mut write.changes {
                 if let ReplicaMutation::Versioned { write, .. } = &mut change.change
-                    && let Some(cells) = write.change.as_cells_mut()
+                    && let Change::Cells(cells) = &mut write.change
                 {
                     cells.origin = None;
                 }
