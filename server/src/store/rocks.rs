@@ -302,9 +302,12 @@ impl RocksEngine {
         self.room.check(&self.path, bytes, kept_bytes, || 0)
     }
 
+    fn property_of(&self, family: Family, name: &properties::PropName) -> u64 {
+        self.db.property_int_value_cf(self.family(family), name).ok().flatten().unwrap_or(0)
+    }
+
     fn property_of_rows(&self, name: &properties::PropName) -> usize {
-        let value = self.db.property_int_value_cf(self.family(Family::Rows), name).ok().flatten();
-        value.and_then(|value| usize::try_from(value).ok()).unwrap_or(0)
+        usize::try_from(self.property_of(Family::Rows, name)).unwrap_or(0)
     }
 }
 
@@ -483,8 +486,13 @@ impl Maintenance for RocksEngine {
         self.runs_of_small_tables()
     }
 
-    fn compact_emptied(&self, family: Family, range: &KeyRange) -> Result<bool, EngineError> {
-        self.flush_and_compact(family, range)
+    fn compact_emptied(
+        &self,
+        family: Family,
+        range: &KeyRange,
+        sequence: u64,
+    ) -> Result<bool, EngineError> {
+        self.flush_and_compact(family, range, sequence)
     }
 
     fn begin_rewrite(&self, sequence: u64) -> Result<bool, EngineError> {

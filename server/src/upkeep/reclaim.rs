@@ -5,6 +5,7 @@ pub mod compaction;
 mod counts;
 pub mod disk_room;
 pub mod dropped_rows;
+mod emptied;
 pub mod erase;
 pub mod purge;
 pub mod receipts;

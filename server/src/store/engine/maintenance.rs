@@ -104,11 +104,17 @@ pub trait Maintenance: Send + Sync {
 
     /// Frees the rest of the space of a range whose keys were all or mostly deleted, including that
     /// in the WAL. Does nothing if that gains too little, or if keys are left and the range is too
-    /// large for the free space. Returns `false` if it must wait for a reader. This is slow.
+    /// large for the free space. Returns `false`, and does nothing, while a reader has a snapshot
+    /// from before `sequence`. This is slow.
     ///
     /// # Errors
     /// A disk error, a lack of space, or the compaction did not finish.
-    fn compact_emptied(&self, _family: Family, _range: &KeyRange) -> Result<bool, EngineError> {
+    fn compact_emptied(
+        &self,
+        _family: Family,
+        _range: &KeyRange,
+        _sequence: u64,
+    ) -> Result<bool, EngineError> {
         Ok(true)
     }
 

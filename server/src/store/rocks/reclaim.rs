@@ -28,8 +28,6 @@ pub(super) struct ReclaimState {
     log_bytes: AtomicU64,
     /// Whether a range was deleted since then.
     has_removed: AtomicBool,
-    /// The sequence number after the last range whose `SSTables` were deleted.
-    dropped_at: AtomicU64,
     /// The bytes written to the WAL by the time of the last flush for an emptied range.
     flushed_log_bytes: AtomicU64,
     /// One more than the number of sorted files written when no run of small ones was left.
@@ -61,9 +59,7 @@ const RANGE_ROWS_STEP: usize = 4;
 impl RocksEngine {
     /// See [`Maintenance::admits_range_deletion`].
     pub(super) fn admit_range_deletion(&self, rows: usize) -> bool {
-        let family = self.family(Family::Rows);
-        let name = properties::NUM_ENTRIES_ACTIVE_MEM_TABLE;
-        let entries = self.db.property_int_value_cf(family, name).ok().flatten().unwrap_or(0);
+        let entries = self.property_of(Family::Rows, properties::NUM_ENTRIES_ACTIVE_MEM_TABLE);
         let mut admitted = self.reclaimed.admitted.lock();
         // Fewer entries than before mean a new memtable.
         let count = if entries < admitted.1 { 0 } else { admitted.0 };
@@ -134,16 +130,17 @@ impl RocksEngine {
         &self,
         family: Family,
         range: &KeyRange,
+        sequence: u64,
     ) -> Result<bool, EngineError> {
         // A compaction would copy the deleted keys for an older snapshot.
-        if self.has_snapshot_before(self.reclaimed.dropped_at.load(Ordering::Relaxed))? {
+        if self.has_snapshot_before(sequence)? {
             return Ok(false);
         }
         let written = self.stats().log_bytes;
         let unflushed = match family {
             // The other families keep WAL files with rows that have long left their memtable.
             Family::Rows => written - self.reclaimed.flushed_log_bytes.load(Ordering::Relaxed),
-            _ => self.size_of(family, properties::CUR_SIZE_ALL_MEM_TABLES)?,
+            _ => self.property_of(family, properties::CUR_SIZE_ALL_MEM_TABLES),
         };
         if unflushed >= WORTH_BYTES {
             // A WAL file is deleted only when no family needs it.
@@ -159,7 +156,7 @@ impl RocksEngine {
             return Ok(true);
         }
         // The compaction also writes the other keys of the range's files.
-        let stored = self.size_of(family, properties::LIVE_SST_FILES_SIZE)?;
+        let stored = self.property_of(family, properties::LIVE_SST_FILES_SIZE);
         let others = stored.saturating_sub(bytes).min(self.compaction_bytes_of(family));
         self.room_for(0, others.saturating_add(self.options.floor_bytes))?;
         let end = range.end().map(|end| &end[..]);
@@ -172,14 +169,8 @@ impl RocksEngine {
         compacted.map(|()| true)
     }
 
-    fn size_of(&self, family: Family, name: &properties::PropName) -> Result<u64, EngineError> {
-        let bytes = self.db.property_int_value_cf(self.family(family), name);
-        Ok(bytes.map_err(read_error)?.unwrap_or(0))
-    }
-
     /// Deletes the `SSTables` that are entirely inside a deleted range.
     pub(super) fn drop_tables(&self, family: Family, range: &KeyRange) -> Result<(), EngineError> {
-        self.reclaimed.dropped_at.fetch_max(self.sequence(), Ordering::Relaxed);
         // For an open range, use a bound above every real key.
         let end = range.end().map_or_else(|| vec![u8::MAX; 64], |end| just_before(end));
         if *range.start() < end {
@@ -252,9 +243,10 @@ mod tests {
         let reader = engine.snapshot(Tier::Disk).unwrap();
         engine.remove_range(Family::Rows, &range).unwrap();
         engine.reclaim_range(Family::Rows, &range).unwrap();
-        assert_eq!(engine.compact_emptied(Family::Rows, &range), Ok(false));
+        let sequence = engine.sequence();
+        assert_eq!(engine.compact_emptied(Family::Rows, &range, sequence), Ok(false));
         drop(reader);
-        assert_eq!(engine.compact_emptied(Family::Rows, &range), Ok(true));
+        assert_eq!(engine.compact_emptied(Family::Rows, &range, sequence), Ok(true));
         // This waits for the deletion of the files.
         drop(engine);
         let files = std::fs::read_dir(folder.path()).unwrap();

@@ -151,7 +151,7 @@ impl Model {
             Step::Compact => {
                 let maintenance = lab.engine().maintenance();
                 maintenance.compact(&self.range(None));
-                maintenance.compact_emptied(self.family(), &self.range(None)).unwrap();
+                maintenance.compact_emptied(self.family(), &self.range(None), 0).unwrap();
             }
             Step::Rewrite => {
                 rewrite(lab.engine(), self.pick(&[1, u64::MAX]));

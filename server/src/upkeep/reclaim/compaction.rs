@@ -18,6 +18,7 @@ use std::time::Duration;
 
 use schema::Order;
 
+use super::emptied::EmptiedRange;
 use crate::clock::Clock;
 use crate::pacer::Pacer;
 use crate::replica::{Garbage, GarbageRegion, Replica};
@@ -31,9 +32,6 @@ const GAPS_GATHER: Duration = Duration::from_secs(1);
 
 /// The wait before an emptied range is tried again.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
-
-/// Emptied ranges are given up after this many consecutive rounds with an error.
-const FAILED_ROUNDS_MAX: u32 = 10;
 
 /// A region is worth compacting if one part in this many is garbage.
 const GARBAGE_DIVISOR: u64 = 3;
@@ -91,34 +89,22 @@ async fn gather_ranges(engine: &dyn Engine, ranges: &Garbage, garbage: &Garbage)
 async fn keep_compacting(replica: &Replica, clock: &dyn Clock) {
     let garbage = replica.garbage();
     let pacer = Pacer::one_in(10);
-    let mut failed_rounds = 0;
+    let mut emptied = Vec::new();
     loop {
-        garbage.added().await;
-        tokio::time::sleep(GATHER).await;
-        let mut postponed = Vec::new();
-        let mut failed = Vec::new();
-        for (family, range) in garbage.take_emptied() {
+        // New ranges stay in their bounded queue until the earlier ones are done.
+        if emptied.is_empty() {
+            garbage.added().await;
+            tokio::time::sleep(GATHER).await;
+            emptied = EmptiedRange::take_all(garbage, replica.engine().as_ref());
+        } else {
+            tokio::time::sleep(RETRY_PAUSE).await;
+        }
+        for range in std::mem::take(&mut emptied) {
             let engine = Arc::clone(replica.engine());
             let begun = clock.now();
-            let emptied = range.clone();
-            let step = tokio::task::spawn_blocking(move || {
-                engine.maintenance().compact_emptied(family, &emptied)
-            });
-            match step.await {
-                Ok(Ok(false)) => postponed.push((family, range)),
-                Ok(Err(error)) => {
-                    tracing::debug!(%error, "could not compact an emptied range");
-                    failed.push((family, range));
-                }
-                Ok(Ok(true)) | Err(_) => {}
-            }
+            let step = tokio::task::spawn_blocking(move || range.compact(engine.as_ref()));
+            emptied.extend(step.await.ok().flatten());
             pacer.rest(begun, clock.now()).await;
-        }
-        if !failed.is_empty() && failed_rounds < FAILED_ROUNDS_MAX {
-            failed_rounds += 1;
-            postponed.append(&mut failed);
-        } else {
-            failed_rounds = 0;
         }
         let mut regions = garbage.take();
         while !regions.is_empty() {
@@ -134,12 +120,6 @@ async fn keep_compacting(replica: &Replica, clock: &dyn Clock) {
                 garbage.put_back(region);
             }
             pacer.rest(begun, clock.now()).await;
-        }
-        if !postponed.is_empty() {
-            tokio::time::sleep(RETRY_PAUSE).await;
-        }
-        for (family, range) in postponed {
-            garbage.add_emptied(family, range);
         }
     }
 }
