@@ -1,6 +1,6 @@
 //! Eight processes add and remove items of one cart through the driver, at ONE, while nodes are
-//! killed and isolated. No added item is lost, no removed item reappears, and there are never more
-//! siblings than processes.
+//! killed and isolated. No added item is lost, no removed item reappears, and the siblings are
+//! bounded by the number of processes.
 //!
 //! `CART_S` overrides the duration of 15 seconds. `CART_SEED` replays an earlier seed.
 
@@ -25,6 +25,8 @@ use shoppers::Shoppers;
 
 const NODES: usize = 5;
 const SHOPPERS: usize = 8;
+/// The driver sends a write of unknown outcome again, and each attempt can leave a sibling.
+const ATTEMPTS_MAX: usize = 4;
 const TIME: Duration = Duration::from_secs(15);
 
 const DEFINITIONS: &[&str] = &[
@@ -54,7 +56,7 @@ fn no_item_is_lost_or_resurrected_while_nodes_are_killed_and_partitioned() -> Re
     eprintln!("{}", ledger.summary());
 
     let most = check_cart(&cluster, &ledger)?.max(ledger.siblings_max());
-    ensure!(most <= SHOPPERS, "{most} siblings of {SHOPPERS} processes");
+    ensure!(most <= SHOPPERS * ATTEMPTS_MAX, "{most} siblings of {SHOPPERS} processes");
     cluster.finish()
 }
 
