@@ -45,8 +45,6 @@ type Content = BTreeSet<(&'static str, String)>;
 struct History {
     cluster: Cluster,
     backups: TempDir,
-    /// The `SSTables` from before [`LATER_SCHEMA`].
-    first_files: Vec<PathBuf>,
     truncated: Content,
     backed_up: Content,
     current: Content,
@@ -87,7 +85,7 @@ fn damage_to_any_one_file_invents_no_row_and_hides_no_loss() -> Result<()> {
 #[test]
 fn a_node_that_loses_all_metadata_keeps_its_rows_out_of_new_tables() -> Result<()> {
     let mut history = History::write("lone-no-metadata", &[])?;
-    damage_metadata(history.node(), &[])?;
+    damage_metadata(history.node(), 0)?;
     let (found, _) = history.start()?;
     assert_eq!(found, Content::new());
     history.restore()?;
@@ -98,8 +96,8 @@ fn a_node_that_loses_all_metadata_keeps_its_rows_out_of_new_tables() -> Result<(
 #[test]
 fn a_node_with_older_metadata_keeps_its_rows_out_of_new_tables_and_table_epochs() -> Result<()> {
     let mut history = History::write("lone-old-metadata", &[])?;
-    let spared = history.first_files.clone();
-    damage_metadata(history.node(), &spared)?;
+    // The oldest `SSTables` are from before `LATER_SCHEMA`.
+    damage_metadata(history.node(), 1)?;
     let (found, _) = history.start()?;
     let tables: BTreeSet<_> = found.iter().map(|(table, _)| *table).collect();
     ensure!(tables.contains("users") && !tables.contains("late"), "{tables:?}");
@@ -119,7 +117,6 @@ fn a_damaged_wal_gives_no_new_column_the_values_of_another() -> Result<()> {
     let mut cluster = builder.listed(log::DAMAGE).start()?;
     cluster.define_app(1, FIRST_SCHEMA)?;
     restart(&mut cluster)?;
-    let tables = tables_of(cluster.node(0), "register")?;
     cluster.define(&["ALTER TABLE app.users ADD secret text"])?;
     let mut client = cluster.node(0).client()?;
     let secret = "s".repeat(2_000);
@@ -127,7 +124,8 @@ fn a_damaged_wal_gives_no_new_column_the_values_of_another() -> Result<()> {
         client.run(&format!("INSERT INTO app.users (k, secret) VALUES ({key}, '{secret}')"))?;
     }
     wait::until_ok("the flush of the metadata", LIMIT, || {
-        ensure!(tables_of(&cluster.nodes()[0], "register")? != tables);
+        // The restart has written the first one.
+        ensure!(tables_of(&cluster.nodes()[0], "register")?.len() == 2);
         Ok(())
     })?;
     cluster.kill_all()?;
@@ -164,7 +162,7 @@ fn a_secured_node_admits_no_dropped_role_and_no_stranger() -> Result<()> {
             node.start()?;
             node.wait_ready(LIMIT)?;
             node.stop()?;
-            damage_metadata(node, &[])?;
+            damage_metadata(node, 0)?;
         } else {
             Harm::Sector.apply(&tables_of(node, "register")?.pop().context("no register")?)?;
         }
@@ -188,7 +186,6 @@ impl History {
         let truncated = insert(&mut client, &["emptied"], 0)?;
         let mut backed_up = insert(&mut client, &["users", "notes"], 0)?;
         restart(&mut cluster)?;
-        let first_files = Kind::Table.files(&cluster.node(0).data_dir())?;
 
         cluster.define(&[LATER_SCHEMA, alterations].concat())?;
         let mut client = cluster.node(0).client()?;
@@ -205,7 +202,7 @@ impl History {
         let mut current = insert(&mut cluster.node(0).client()?, &TABLES, 200)?;
         current.extend(backed_up.iter().cloned());
         cluster.kill_all()?;
-        Ok(Self { cluster, backups, first_files, truncated, backed_up, current })
+        Ok(Self { cluster, backups, truncated, backed_up, current })
     }
 
     fn node(&mut self) -> &mut Node {
@@ -334,10 +331,11 @@ fn tables_of(node: &Node, family: &str) -> Result<Vec<PathBuf>> {
     Ok(found)
 }
 
-/// Damages both copies of the metadata, except in the `spared` files.
-fn damage_metadata(node: &Node, spared: &[PathBuf]) -> Result<()> {
-    let files = [tables_of(node, "register")?, tables_of(node, "local")?].concat();
-    files.iter().filter(|file| !spared.contains(file)).try_for_each(|file| Harm::Sector.apply(file))
+/// Damages both copies of the metadata, except in the `spared` oldest `SSTables` of each.
+fn damage_metadata(node: &Node, spared: usize) -> Result<()> {
+    let copies = [tables_of(node, "register")?, tables_of(node, "local")?];
+    let mut files = copies.iter().flat_map(|files| files.iter().skip(spared));
+    files.try_for_each(|file| Harm::Sector.apply(file))
 }
 
 fn restart(cluster: &mut Cluster) -> Result<()> {
