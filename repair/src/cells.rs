@@ -14,8 +14,8 @@
 //! UPDATE t SET a = 0  ─> Row { a: 0 @3 }    ┘
 //! ```
 //!
-//! Cells are ordered by [`WriteStamp`]: first by timestamp, then by an operation id that is random
-//! per statement. The cells of one statement therefore win or lose together. If the stamps are
+//! Cells are ordered by [`WriteStamp`]: first by timestamp, then by an operation id that differs
+//! between statements. The cells of one statement therefore win or lose together. If the stamps are
 //! equal, null beats a value, and then the greater value wins. A tombstone covers everything up to
 //! and including its timestamp. Merges never read a clock: readers treat an expired cell as a
 //! tombstone, and [`crate::expiry`] later turns it into one.

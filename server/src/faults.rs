@@ -113,6 +113,8 @@ planted_bugs! {
     FreezeTimestamps = "freeze_timestamps",
     /// Timestamps stay ahead after the wall clock has been corrected.
     StayAhead = "stay_ahead",
+    /// Requests with equal timestamps get the same operation id, so their cells mix.
+    RepeatOperationId = "repeat_operation_id",
     /// Timestamps follow a wall clock that falls behind those of the other members.
     ReturnWithoutMajority = "return_without_majority",
     /// A replica judges old rows by `gc.age`, although their table has a shorter wait.

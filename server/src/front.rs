@@ -29,6 +29,7 @@ mod legacy;
 mod listen;
 mod memory;
 mod nearest;
+mod operation_ids;
 mod point_read;
 mod replicas;
 mod reply;
@@ -81,6 +82,7 @@ use crate::serial::{Serial, SerialCounters};
 use crate::trace::Traces;
 use collectors::SiblingLog;
 use memory::ClientMemory;
+use operation_ids::OperationIds;
 use replicas::RowLookups;
 use running::Running;
 use slow::SlowQueries;
@@ -136,6 +138,7 @@ pub struct Front {
     parts: FrontParts,
     limits: Limits,
     statements: StatementCache,
+    operation_ids: OperationIds,
     memory: Arc<ClientMemory>,
     counters: Arc<FrontCounters>,
     collectors: SiblingLog,
@@ -165,6 +168,7 @@ impl Front {
             time: Arc::new(SharedTime::new(parts.clock.as_ref())),
             limits: parts.config.limits(),
             statements: StatementCache::new(parts.config.cql.prepared_max, parts.sizes.prepared),
+            operation_ids: OperationIds::new(&parts.random, parts.config.faults()),
             memory: ClientMemory::new(parts.coordinator.memory(), Arc::clone(&parts.clock)),
             counters: Arc::default(),
             collectors: SiblingLog::default(),

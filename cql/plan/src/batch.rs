@@ -8,6 +8,7 @@
 
 use std::collections::BTreeMap;
 
+use repair::cells::WriteStamp;
 use sql::{BatchKind, BatchStatement};
 
 use super::bind::{BoundValues, Markers};
@@ -180,6 +181,9 @@ pub(super) fn together<'a>(
 /// Returns the bind context for the statement at position `number`. Later statements get greater
 /// operation ids.
 pub(super) fn statement_of<'a>(request: &BindContext<'a>, number: u64) -> BindContext<'a> {
-    let operation = (request.operation & !STATEMENT_BITS) | (number & STATEMENT_BITS);
-    BindContext { operation, ..*request }
+    let numbered = |operation: u64| (operation & !STATEMENT_BITS) | (number & STATEMENT_BITS);
+    let short_stamp = request
+        .short_stamp
+        .map(|short| WriteStamp { operation: numbered(short.operation), ..short });
+    BindContext { operation: numbered(request.operation), short_stamp, ..*request }
 }

@@ -35,10 +35,11 @@ pub(super) struct ConditionalBinder {
 impl ConditionalBinder {
     /// Returns the context in which the statements are bound. It ignores the client's timestamp and
     /// the client's time, with which one client could end the lease of another. A TTL starts by the
-    /// proposer's clock, by which it also ends.
+    /// proposer's clock, by which it also ends. The cells keep the random operation id, because
+    /// the proposer may give them another timestamp.
     pub(super) fn context<'a>(request: &BindContext<'a>) -> BindContext<'a> {
         let now_us = expiry_clock_us(request.own_wall_us);
-        BindContext { now_us, client_timestamp_us: None, ..*request }
+        BindContext { now_us, client_timestamp_us: None, short_stamp: None, ..*request }
     }
 
     /// Adds a statement, which need not have a condition.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::num::NonZeroU32;
 
+use repair::cells::WriteStamp;
 use repair::version::{ClientClock, ClientId, Origin, SiblingLimits};
 use ring::HostId;
 use schema::access::Rights;
@@ -43,9 +44,12 @@ pub struct BindContext<'a> {
     pub client_timestamp_us: Option<i64>,
     /// The client and its clock, if merge tables keep the order of its writes.
     pub client: Option<(ClientId, Option<ClientClock>)>,
-    /// The operation id, which breaks ties between LWW writes with equal timestamps. It is chosen
-    /// at random for each execution.
+    /// The operation id, which is chosen at random for each execution. UUIDs, list paths and
+    /// idempotency keys derive from it, and it breaks ties between LWW cells with equal timestamps.
     pub operation: u64,
+    /// The stamp of the LWW cells that have its timestamp. Its operation id compresses well, but
+    /// is unique only together with that timestamp.
+    pub short_stamp: Option<WriteStamp>,
     /// The request's consistency level. `USING CONSISTENCY` overrides it.
     pub consistency: Consistency,
     /// The maximum number of rows per page, or `None` to disable paging.

@@ -119,6 +119,7 @@ impl Fixture {
             client_timestamp_us: None,
             client: Some((repair::version::ClientId(1), None)),
             operation: 0x0ABC_0000_0000_1234,
+            short_stamp: None,
             consistency: Consistency::Quorum,
             page_size: None,
             paging_state: None,

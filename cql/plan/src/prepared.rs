@@ -28,6 +28,7 @@ use super::select::SelectPlan;
 use super::system::SystemSelect;
 use super::update::UpdatePlan;
 use super::view;
+use super::write::WriteTarget;
 
 /// A statement that was validated against one metadata epoch.
 #[derive(Debug, Clone)]
@@ -274,6 +275,15 @@ impl Prepared {
         match &self.kind {
             Kind::Modify(modification) => modification.increments(),
             Kind::Batch(batch) => batch.increments(),
+            _ => false,
+        }
+    }
+
+    /// Whether the statement writes to a last-write-wins table.
+    pub fn writes_lww(&self) -> bool {
+        match &self.kind {
+            Kind::Modify(modification) => modification.target().is_lww(),
+            Kind::Batch(batch) => batch.targets().any(WriteTarget::is_lww),
             _ => false,
         }
     }

@@ -115,8 +115,11 @@ impl WriteTarget {
         request: &BindContext<'_>,
     ) -> Result<CellStamp, PlanError> {
         let timestamp = self.using.timestamp_us(values, request)?;
-        let stamp = WriteStamp { timestamp, operation: request.operation };
-        let place = WriteStamp { timestamp: request.write_time_us, ..stamp };
+        // Only the value of the timestamp counts, not its source. All statements of a batch that
+        // tie then have the same kind of id, so the later one wins.
+        let short = request.short_stamp.filter(|short| short.timestamp == timestamp);
+        let stamp = short.unwrap_or(WriteStamp { timestamp, operation: request.operation });
+        let place = WriteStamp { timestamp: request.write_time_us, operation: request.operation };
         Ok(CellStamp { stamp, place, expiry: self.using.expiry(values, request.now_us)? })
     }
 

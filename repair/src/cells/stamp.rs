@@ -8,8 +8,8 @@ pub struct WriteStamp {
     /// The write time in microseconds since the Unix epoch, from the client or the coordinator's
     /// clock. Any value is valid, including times before 1970.
     pub timestamp: i64,
-    /// The tie-breaker for equal timestamps, random per statement. Within a batch, later statements
-    /// have greater values.
+    /// The tie-breaker, which differs between statements with equal timestamps. Within a batch,
+    /// later statements have greater values.
     pub operation: u64,
 }
 

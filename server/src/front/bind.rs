@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use plan::{self, BindContext, Budget, ClientDriver, LivePeers, Plan, PlanError, Prepared};
+use repair::cells::WriteStamp;
 use ring::HostId;
 use schema::access::Rights;
 use schema::{PeerMetadata, Snapshot};
@@ -95,15 +96,31 @@ impl Front {
                 planned.extend(runs.map(|run| Arc::clone(&run[0].0)));
                 let params = batch_params(batch);
                 let bind_context = self.bind_context(&params, context.driver, &snapshot, rights);
-                let bind_context = BindContext { client, ..bind_context };
+                let short_stamp = self.short_stamp(planned, &bind_context);
+                let bind_context = BindContext { client, short_stamp, ..bind_context };
                 return Ok(plan::bind_batch(batch.kind, &statements, &bind_context)?);
             }
         };
         context.note(|| format!("Planned under epoch {} of the metadata", snapshot.epoch()));
         let bind_context = self.bind_context(params, context.driver, &snapshot, rights);
-        let plan = prepared.bind(&params.values, &BindContext { client, ..bind_context });
+        let short_stamp = self.short_stamp(std::slice::from_ref(&prepared), &bind_context);
+        let bind_context = BindContext { client, short_stamp, ..bind_context };
+        let plan = prepared.bind(&params.values, &bind_context);
         planned.push(prepared);
         Ok(plan?)
+    }
+
+    /// Issues a short operation id for the request's timestamp, if it writes to an LWW table.
+    fn short_stamp(
+        &self,
+        statements: &[Arc<Prepared>],
+        request: &BindContext<'_>,
+    ) -> Option<WriteStamp> {
+        let timestamp = request.client_timestamp_us.unwrap_or(request.write_time_us);
+        // A timestamp from the far future would keep all others out of its slot.
+        let is_near = timestamp.saturating_sub(request.wall_us) <= self.limits.future_max_us;
+        let writes_lww = statements.iter().any(|statement| statement.writes_lww());
+        if is_near && writes_lww { self.operation_ids.issue(timestamp) } else { None }
     }
 
     fn plan_execute(
@@ -177,6 +194,7 @@ impl Front {
             client_timestamp_us: params.timestamp_us,
             client: None,
             operation: self.parts.random.next_u64(),
+            short_stamp: None,
             consistency: params.consistency,
             page_size: params.page_size,
             paging_state: params.paging_state.as_deref(),

@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use harness::cluster::{rounds, settle};
 use harness::cql::code::INVALID;
-use harness::cql::{Batch, BatchStatement};
+use harness::cql::{Ask, Batch, BatchStatement};
 use harness::log::CLOCK_RETURNED;
 use harness::place::scratch;
 use harness::{Client, Cluster, Consistency, Reply, admin, wait};
@@ -130,5 +130,28 @@ fn a_timestamp_from_the_far_future_is_refused_and_one_of_the_past_is_kept() -> R
     ensure!(insert_at(&mut client, 3, -7)? == Reply::Void);
     let select = "SELECT v, writetime(v) FROM app.t WHERE k = 3";
     assert_eq!(shown(&mut client, select)?, ["x | -7"]);
+    cluster.finish()
+}
+
+#[test]
+fn requests_with_one_timestamp_never_mix_their_cells_or_repeat_a_uuid() -> Result<()> {
+    let table = "CREATE TABLE app.tied (k int PRIMARY KEY, up int, down int, ids set<uuid>, \
+                 l list<int>) WITH conflict = 'lww'";
+    let cluster = Cluster::builder("ties").nodes(1).start_app(&[table])?;
+    let mut client = cluster.nodes()[0].client()?;
+    let ask = Ask { timestamp_us: Some(wait::wall_us()), ..Ask::at(Consistency::Quorum) };
+    for number in 1..=270_usize {
+        let update = format!(
+            "UPDATE app.tied SET up = {number}, down = -{number}, ids = ids + {{uuid()}}, \
+             l = l + [0] WHERE k = 1"
+        );
+        assert_eq!(client.ask(&update, &ask)?, Reply::Void);
+        let select = "SELECT up + down, collection_count(ids), collection_count(l) FROM app.tied";
+        assert_eq!(shown(&mut client, select)?, [format!("0 | {number} | {number}")]);
+        // The first 256 requests have short operation ids, which rise. The others have random ones.
+        if number <= 256 {
+            assert_eq!(shown(&mut client, "SELECT up FROM app.tied")?, [number.to_string()]);
+        }
+    }
     cluster.finish()
 }

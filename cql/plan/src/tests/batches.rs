@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use repair::cells::{Ranges, Row};
+use repair::cells::{Ranges, Row, WriteStamp};
 use repair::version::Change;
 use schema::{ReplicaMutation, RowChange, RowKey};
 use types::Consistency;
@@ -61,6 +61,25 @@ fn the_same_key_in_two_keyspaces_is_two_partitions() {
     fixture.define("CREATE TABLE other.t (k int PRIMARY KEY)");
     let text = batch(&["INSERT INTO t (k) VALUES (1)", "INSERT INTO other.t (k) VALUES (1)"]);
     assert_eq!(tables(fixture.plan(&text)).len(), 2);
+}
+
+#[test]
+fn the_later_statement_wins_with_a_short_id_even_if_one_names_the_timestamp() {
+    let fixture = Fixture::new().make_lww("t");
+    let usings = ["", "USING TIMESTAMP 9"];
+    for (operation, [first, second]) in [(0, usings), (u64::MAX, [usings[1], usings[0]])] {
+        let text = batch(&[
+            &format!("UPDATE t {first} SET v = 'z' WHERE k = 1"),
+            &format!("UPDATE t {second} SET v = 'a' WHERE k = 1"),
+        ]);
+        let short_stamp = Some(WriteStamp { timestamp: 9, operation: 0x0DEF_0000 });
+        let client = BindContext { client_timestamp_us: Some(9), ..fixture.request() };
+        let request = BindContext { operation, short_stamp, ..client };
+        let row = cells(fixture.plan_of(&text, &[], &request));
+        let shown = row.cell(fixture.column_id("t", "v"), NOW_US).unwrap();
+        assert_eq!(shown.value, Some(Bytes::from_static(b"a")), "{text}");
+        assert_eq!(shown.stamp.operation, 0x0DEF_0001);
+    }
 }
 
 #[test]

@@ -93,6 +93,36 @@ fn the_statement_s_timestamp_wins_over_the_client_s_and_that_over_the_server_s()
 }
 
 #[test]
+fn only_cells_with_its_timestamp_get_the_short_operation_id() {
+    let fixture = fixture();
+    let short = WriteStamp { timestamp: 77, operation: 0x0DEF_0000_0001_0000 };
+    let random = BindContext { client_timestamp_us: Some(77), ..fixture.request() };
+    let request = BindContext { short_stamp: Some(short), ..random };
+    let stamp = |text: &str| {
+        let row = cells(fixture.plan_of(text, &[], &request));
+        row.cell(fixture.column_id("t", "v"), 0).unwrap().stamp
+    };
+    assert_eq!(stamp("INSERT INTO t (k, v) VALUES (1, 'x')"), short);
+    assert_eq!(stamp("UPDATE t USING TIMESTAMP 77 SET v = 'x' WHERE k = 1"), short);
+    assert_eq!(stamp("UPDATE t USING TIMESTAMP 5 SET v = 'x' WHERE k = 1"), at(5));
+    let batch = "BEGIN BATCH USING TIMESTAMP 5 UPDATE t SET v = 'x' WHERE k = 1; APPLY BATCH";
+    assert_eq!(stamp(batch).operation, STAMP.operation & !0xFFFF);
+
+    // The path of a list element has the server's time, for which the short id was not issued.
+    let append = fixture.plan_of("UPDATE bags SET l = l + ['p'] WHERE k = 1", &[], &request);
+    let path = list_path(STAMP, 0, ListEnd::Back);
+    let mut wanted = Row::default();
+    wanted.set_element(
+        fixture.column_id("bags", "l"),
+        path,
+        short,
+        Expiry::Never,
+        Some("p".into()),
+    );
+    assert_eq!(cells(append), wanted);
+}
+
+#[test]
 fn far_future_timestamps_are_refused_from_any_source() {
     let fixture = fixture();
     let last = NOW_US + fixture.limits.future_max_us;

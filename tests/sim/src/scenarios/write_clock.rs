@@ -6,6 +6,7 @@
 //! 2. The clock is a day ahead and is corrected, once while the node runs and once as it restarts.
 //!    Later writes must replace those through the node. No restart may look like a rollback.
 //! 3. The clock falls an hour behind. The node's own writes must keep their order.
+//! 4. A client sends two writes with one timestamp. One must win with all its cells.
 //! ```
 
 use std::time::Duration;
@@ -30,7 +31,7 @@ pub(super) async fn run(testbed: &Testbed) -> Result<()> {
     let (partition, replicas) = testbed.any_partition()?;
     let (_, k) = testbed.rows_of(&[Table::Latest], partition, 1)?[0];
     let mut rows = Rows { testbed, session: Session::new(0, testbed), k, c: 0 };
-    let definition = "(k int, c int, v int, PRIMARY KEY (k, c)) WITH conflict = 'lww'";
+    let definition = "(k int, c int, v int, w int, PRIMARY KEY (k, c)) WITH conflict = 'lww'";
     rows.session
         .define(&format!("CREATE TABLE IF NOT EXISTS {KEYSPACE}.timed {definition}"))
         .await?;
@@ -69,10 +70,12 @@ pub(super) async fn run(testbed: &Testbed) -> Result<()> {
     host.jump(-HOUR_US);
     let outcome = rows.replace(sick, "the timestamps have followed a wrong clock back").await;
     host.jump(HOUR_US);
-    outcome
+    outcome?;
+
+    rows.tie(healthy).await
 }
 
-/// A client without timestamps of its own, which uses a new row for each check.
+/// A client that uses a new row for each check. Only [`Self::tie`] sends timestamps.
 struct Rows<'a> {
     testbed: &'a Testbed,
     session: Session,
@@ -104,6 +107,24 @@ impl Rows<'_> {
             self.testbed.ledger.record_violation(format!("a write is lost: {otherwise}"));
         }
         self.c += 1;
+        Ok(())
+    }
+
+    /// Writes the row twice with one timestamp. Each write has the greater value in one column.
+    async fn tie(&mut self, node: u8) -> Result<()> {
+        let Self { k, c, .. } = *self;
+        let (table, row) = (format!("{KEYSPACE}.timed"), format!("WHERE k = {k} AND c = {c}"));
+        let timestamp_us = Some(self.testbed.host(node).wall_us());
+        let ask = Ask { timestamp_us, ..Ask::at(Consistency::Quorum) };
+        self.session.pinned = Some(node);
+        for cells in ["v = 1, w = 2", "v = 2, w = 1"] {
+            self.session.execute(&format!("UPDATE {table} SET {cells} {row}"), &ask).await?;
+        }
+        let select = format!("SELECT v, w FROM {table} {row}");
+        let shown = self.session.rows(&select, Consistency::Quorum).await?.shown()?;
+        if shown != ["1 | 2"] && shown != ["2 | 1"] {
+            self.testbed.ledger.record_violation(format!("two writes were mixed: {shown:?}"));
+        }
         Ok(())
     }
 

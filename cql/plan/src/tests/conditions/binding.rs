@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use repair::cells::WriteStamp;
 use types::Consistency;
 
 use super::{MODES, Replica, batch, conditional};
@@ -153,6 +154,8 @@ fn only_the_bind_inputs_decide_what_is_written() {
         let plain = fixture.request();
         let skewed = BindContext { now_us: 7, client_timestamp_us: Some(i64::MAX), ..plain };
         assert_eq!(decisions(&skewed), decisions(&plain), "{mode}");
+        let short_stamp = Some(WriteStamp { timestamp: plain.write_time_us, operation: 0 });
+        assert_eq!(decisions(&BindContext { short_stamp, ..plain }), decisions(&plain), "{mode}");
     }
 }
 
