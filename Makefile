@@ -104,8 +104,7 @@ planted: build-deps ## renews the seeds of the planted bugs
 	cargo build $(QUICK) $(PROGRAM) --bin sim
 	$(TARGET)/release/sim --renew tests/sim/planted.txt
 
-# BASELINE=PROGRAM compares with another build of Starling instead.
-# CASSANDRA=127.0.9.1 CASSANDRA_PIDS=1,2,3 adds a running Cassandra, which is warmed up first.
+# docs/performance.md lists its variables, such as PARTS=mix, BASELINE and CASSANDRA.
 bench: shipped ## runs the benchmarks
 	STARLING=$(abspath $(SHIPPED)) $(BENCH) beside
 

@@ -1,20 +1,20 @@
-//! Compares a cluster with its building blocks in one run: `make bench`.
+//! Compares a cluster with its building blocks, with another build and with Cassandra:
+//! `make bench`.
 //!
 //! ```text
-//! before:      [the warm-up of Cassandra, in `beside/cassandra.rs`]
-//! each round:  raw echo · raw RocksDB · starling bench · [starling bench --plain on Cassandra]
-//! afterwards:  the rounds on a data set larger than the cache, in `beside/uncached.rs`
-//!              the rounds of an open and a secured cluster, in `beside/secured.rs`
+//! saturated  raw echo, raw RocksDB and `starling bench` by turns, in rounds
+//! secured    an open and a secured cluster                        `beside/secured.rs`
+//! mix        the statements of everyday applications              `beside/mix.rs`
+//! uncached   data sets that are larger than the cache             `beside/uncached.rs`
+//! footprint  the bytes of a point on disk                         `beside/footprint.rs`
 //! ```
 //!
-//! A machine's speed varies from minute to minute, so every round runs every workload, and the
-//! medians are printed. The setup is three nodes, replication factor 3, QUORUM, 200-byte values,
-//! and an fsync before each acknowledgement.
+//! A machine's speed varies from minute to minute. The first two parts therefore print the medians
+//! of their rounds, and the others load their clusters at once (`beside/lockstep.rs`). The setup is
+//! three nodes, replication factor 3, QUORUM, and an fsync before each acknowledgement.
 //!
-//! Environment variables: `STARLING` is the path of the binary. `CASSANDRA` is the address of a
-//! node of a running Cassandra cluster, and `CASSANDRA_PIDS` lists the process ids of all its
-//! nodes, separated by commas. With `BASELINE`, the path of another build, only the comparison in
-//! `beside/baseline.rs` runs.
+//! `STARLING` is the path of the binary, and `docs/performance.md` lists the other environment
+//! variables. With `BASELINE`, `beside/baseline.rs` replaces the first two parts.
 
 #![allow(clippy::print_stdout, reason = "the benchmark prints its results")]
 #![allow(
@@ -26,6 +26,14 @@
 mod baseline;
 #[path = "beside/cassandra.rs"]
 mod cassandra;
+#[path = "beside/footprint.rs"]
+mod footprint;
+#[path = "beside/lockstep.rs"]
+mod lockstep;
+#[path = "beside/mix.rs"]
+mod mix;
+#[path = "beside/points.rs"]
+mod points;
 #[path = "beside/secured.rs"]
 mod secured;
 #[path = "beside/uncached.rs"]
@@ -46,7 +54,13 @@ use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
-use self::cassandra::Cassandra;
+const PARTS: [&str; 5] = ["saturated", "secured", "mix", "uncached", "footprint"];
+
+/// A workload fails if it takes more than this share of the baseline's CPU time.
+const RATIO_MAX: f64 = 1.05;
+
+/// No `starling bench` command is meant to take more than a minute.
+const COMMAND_LIMIT: Duration = Duration::from_mins(5);
 
 const ROUNDS: usize = 3;
 const SECONDS: u32 = 10;
@@ -79,6 +93,12 @@ const WORKLOADS: &[&str] = &[
 
 /// How many rows are written with one fsync.
 const GROUP: u32 = 64;
+
+/// The paths of the builds.
+struct Programs {
+    starling: String,
+    baseline: Option<String>,
+}
 
 /// The CPU time per operation in microseconds, and the throughput.
 #[derive(Debug, Clone, Copy)]
@@ -115,34 +135,48 @@ fn median(mut values: Vec<f64>) -> Option<f64> {
 fn main() -> Result<()> {
     let starling =
         env::var("STARLING").context("set STARLING to the path of the starling binary")?;
-    let home = place::scratch("bench-raw")?;
-    if let Ok(other) = env::var("BASELINE") {
-        return baseline::compare(&starling, &other);
+    let programs = Programs { starling, baseline: env::var("BASELINE").ok() };
+    let chosen = env::var("PARTS").unwrap_or_else(|_| PARTS.join(","));
+    let is_known = chosen.split(',').all(|part| PARTS.contains(&part));
+    ensure!(is_known, "PARTS={chosen}: choose among {}", PARTS.join(","));
+    let mut slower = Vec::new();
+    for part in chosen.split(',') {
+        let begun = wait::now();
+        match (part, &programs.baseline) {
+            ("saturated", None) => show(&saturate(&programs.starling)?),
+            ("saturated", Some(other)) => {
+                slower.extend(baseline::compare(&programs.starling, other)?);
+            }
+            ("secured", None) => show(&secured::measure(&programs.starling)?),
+            ("mix", _) => slower.extend(mix::compare(&programs)?),
+            ("uncached", _) => slower.extend(uncached::compare(&programs)?),
+            ("footprint", _) => footprint::measure(&programs)?,
+            _ => continue,
+        }
+        eprintln!("{part} took {} s", begun.elapsed().as_secs());
     }
+    let names = slower.join(", ");
+    ensure!(slower.is_empty(), "over {RATIO_MAX} times the baseline's CPU time: {names}");
+    Ok(())
+}
+
+/// Runs one workload after the other, each as fast as the cluster can.
+fn saturate(starling: &str) -> Result<Costs> {
+    let home = place::scratch("bench-raw")?;
     let mut costs = Costs::default();
     let database = Database::open(&home.path().join("raw"))?;
-    let cassandra = Cassandra::from_environment();
-    if let Some(cassandra) = &cassandra {
-        cassandra.warm_up(&starling)?;
-    }
-    let cluster = builder(&starling).start()?;
+    let cluster = builder(starling).start()?;
     for round in 1..=ROUNDS {
         eprintln!("round {round} of {ROUNDS}");
         costs.note("echo", echo()?);
         costs.note("put", database.write()?);
         costs.note("get", database.read()?);
         for workload in WORKLOADS {
-            costs.note(workload, bench(&starling, &host(&cluster), workload, &[])?);
-        }
-        if let Some(cassandra) = &cassandra {
-            cassandra.measure(&starling, &mut costs)?;
+            costs.note(workload, bench(starling, &host(&cluster), workload, &[])?);
         }
     }
     cluster.finish()?;
-    uncached::measure(&starling, &mut costs)?;
-    secured::measure(&starling, &mut costs)?;
-    show(&costs);
-    Ok(())
+    Ok(costs)
 }
 
 /// Three nodes with the sizes of a playground on two cores. They may log any warning under load.
@@ -157,7 +191,7 @@ fn host(cluster: &Cluster) -> String {
 }
 
 fn show(costs: &Costs) {
-    println!("| | CPU for one | a second | beside |\n| --- | --- | --- | --- |");
+    println!("\n| | CPU for one | a second | beside |\n| --- | --- | --- | --- |");
     let rows = [
         ("echo", "a message there and back, many at a time", None),
         ("put", "a row into RocksDB, 64 with one fsync", None),
@@ -171,24 +205,12 @@ fn show(costs: &Costs) {
         ("read-in", "20 keys with IN", Some(("read", "point reads"))),
         ("slice", "a slice of 500 narrow rows", Some(("read", "point reads"))),
         ("batch", "a batch of 50 narrow rows of one partition", Some(("write", "writes"))),
-        ("uncached write", "a write, data larger than the cache", Some(("write", "cached"))),
-        ("uncached read", "a read, data larger than the cache", Some(("read", "cached"))),
-        ("uncached partition", "ten rows, larger than the cache", Some(("partition", "cached"))),
         ("merge-write", "a write to a merge table", Some(("write", "LWW writes"))),
         ("merge-read", "a read of a merge table", Some(("read", "LWW reads"))),
         ("merge-batch", "a batch of 50 rows of a merge table", Some(("batch", "LWW batches"))),
         ("increment", "an increment", Some(("write", "LWW writes"))),
         ("hot-increment", "an increment of one hot counter", Some(("write", "LWW writes"))),
         ("cas", "a conditional write", Some(("write", "LWW writes"))),
-        ("cassandra write", "a write, Cassandra", Some(("write", "Starling's"))),
-        ("cassandra read", "a read, Cassandra", Some(("read", "Starling's"))),
-        ("cassandra partition", "ten rows, Cassandra", Some(("partition", "Starling's"))),
-        ("cassandra mixed", "the mix, Cassandra", Some(("partition-mixed", "Starling's"))),
-        ("cassandra scan", "a scanned page, Cassandra", Some(("scan", "Starling's"))),
-        ("cassandra cas", "a conditional write, Cassandra", Some(("cas", "Starling's"))),
-        ("cassandra read-in", "20 keys with IN, Cassandra", Some(("read-in", "Starling's"))),
-        ("cassandra slice", "a slice of 500 rows, Cassandra", Some(("slice", "Starling's"))),
-        ("cassandra batch", "a batch of 50 rows, Cassandra", Some(("batch", "Starling's"))),
         ("secured write", "a write with TLS and grants", Some(("open write", "open writes"))),
         ("secured read", "a read with TLS and grants", Some(("open read", "open reads"))),
         ("check", "the permission check of a statement", Some(("open read", "open reads"))),
@@ -224,8 +246,7 @@ fn bench_each(starling: &str, host: &str, workloads: &[&str], more: &[&str]) -> 
     for (flag, number) in numbers.iter().filter(|(flag, _)| !more.contains(flag)) {
         command.arg(flag).arg(number.to_string());
     }
-    let ran = command.output()?;
-    ensure!(ran.status.success(), "{workloads:?}: {}", String::from_utf8_lossy(&ran.stderr));
+    wait::output(&mut command, COMMAND_LIMIT)?;
     let report: Value = serde_json::from_slice(&std::fs::read(json.path())?)?;
     let cost = |outcome: &Value| {
         let per_second = outcome["per_second"].as_f64().context("an outcome has no per_second")?;

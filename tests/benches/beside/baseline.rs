@@ -1,14 +1,15 @@
-//! Compares the CPU time per operation with that of another build.
+//! Compares the workloads of `starling bench` that the mix lacks with those of another build.
 //!
 //! Both clusters are loaded at the same time, so that changes of the machine's speed affect both.
 //! They also get the same rate. Otherwise one would form larger batches, and its memtables would
 //! hold more versions of each row than the other's.
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use harness::Cluster;
-use harness::cluster::Builder;
 
-use super::{Cost, WORKLOADS, bench, bench_each, builder, host, median, uncached};
+use super::{Cost, RATIO_MAX, bench, bench_each, builder, host, median};
+
+const WORKLOADS: [&str; 5] = ["siblings", "partition", "partition-mixed", "scan", "hot-increment"];
 
 const ROUNDS: usize = 5;
 const SECONDS: [&str; 2] = ["--seconds", "5"];
@@ -16,46 +17,24 @@ const SECONDS: [&str; 2] = ["--seconds", "5"];
 /// Each cluster gets this share of the rate that one cluster reaches alone.
 const RATE_SHARE: f64 = 0.33;
 
-/// A workload fails if it takes more than this share of the baseline's CPU time.
-const RATIO_MAX: f64 = 1.05;
-
-/// Prints this build's cost as a share of the baseline's, which must have merge tables and
-/// conditional statements. Fails with the names of the workloads that have become slower.
-pub(super) fn compare(starling: &str, baseline: &str) -> Result<()> {
-    let programs = [starling, baseline];
-    let mut slower = compare_on(programs, builder, WORKLOADS, &SECONDS)?;
-    println!("\nOn a data set larger than the cache:\n");
-    let workloads = uncached::WORKLOADS.map(|(workload, _)| workload);
-    let options = [SECONDS, uncached::ROWS].concat();
-    let uncached = compare_on(programs, uncached::small_caches, &workloads, &options)?;
-    slower.extend(uncached.iter().map(|workload| format!("uncached {workload}")));
-    let names = slower.join(", ");
-    ensure!(slower.is_empty(), "over {RATIO_MAX} times the baseline's CPU time: {names}");
-    Ok(())
-}
-
-/// Returns the workloads that exceed [`RATIO_MAX`].
-fn compare_on(
-    [starling, baseline]: [&str; 2],
-    builder: fn(&str) -> Builder,
-    workloads: &[&str],
-    options: &[&str],
-) -> Result<Vec<String>> {
+/// Prints this build's cost as a share of the baseline's. Returns the workloads that exceed
+/// [`RATIO_MAX`].
+pub(super) fn compare(starling: &str, baseline: &str) -> Result<Vec<String>> {
     let alone = builder(starling).start()?;
     let mut rates = Vec::new();
-    for workload in workloads {
-        let saturated = bench(starling, &host(&alone), workload, options)?;
+    for workload in WORKLOADS {
+        let saturated = bench(starling, &host(&alone), workload, &SECONDS)?;
         rates.push((saturated.per_second * RATE_SHARE).ceil().to_string());
     }
     alone.finish()?;
 
     let clusters = [builder(starling).start()?, builder(baseline).start()?];
     let [own_host, other_host] = clusters.each_ref().map(host);
-    println!("| workload | a second | CPU, relative to the baseline | rounds |");
+    println!("\n| workload | a second | CPU, relative to the baseline | rounds |");
     println!("| --- | --- | --- | --- |");
     let mut slower = Vec::new();
-    for (workload, rate) in workloads.iter().zip(rates) {
-        let options = [options, &["--rate", &rate]].concat();
+    for (workload, rate) in WORKLOADS.iter().zip(rates) {
+        let options = [SECONDS, ["--rate", &rate]].concat();
         // One command runs all rounds, because each command fills the tables again.
         let run = |host: &str| bench_each(starling, host, &[*workload; ROUNDS], &options);
         let measure = || {

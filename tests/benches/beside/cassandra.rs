@@ -1,33 +1,20 @@
-//! Benchmarks a running Cassandra cluster, after warming it up.
+//! A running Cassandra cluster, and its warm-up.
 //!
 //! The JVM compiles code while it runs, and a cold node uses several times the CPU of a warm one.
-//! The workloads are therefore repeated until their cost stops falling.
+//! The workloads of the mix are therefore repeated until their cost stops falling.
 
-use std::env;
+use std::net::IpAddr;
 use std::time::Duration;
+use std::{env, fs};
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use harness::wait;
 
-use super::{Cost, Costs, bench, median};
+use super::lockstep::{self, Side};
+use super::median;
+use super::mix::{self, TURN_MAX, WORKLOADS};
 
-/// The workloads that need no feature of Starling, and the names under which they are recorded.
-const WORKLOADS: [(&str, &str); 9] = [
-    ("write", "cassandra write"),
-    ("read", "cassandra read"),
-    ("partition", "cassandra partition"),
-    ("partition-mixed", "cassandra mixed"),
-    ("scan", "cassandra scan"),
-    ("cas", "cassandra cas"),
-    ("read-in", "cassandra read-in"),
-    ("slice", "cassandra slice"),
-    ("batch", "cassandra batch"),
-];
-
-/// How long each workload runs in one pass of the warm-up.
-const PASS: [&str; 2] = ["--seconds", "10"];
-
-/// No further pass starts after this time.
+/// The default of `WARM_UP_S`. No further pass starts after this time.
 const WARM_UP_MAX: Duration = Duration::from_mins(20);
 
 /// The number of passes whose median is compared with that of the passes before them.
@@ -36,51 +23,58 @@ const WINDOW: usize = 3;
 /// A cost that falls by less than this share is steady.
 const GAIN_MIN: f64 = 0.03;
 
+/// The unit of CPU times in `/proc`.
+const TICKS_PER_SECOND: f64 = 100.0;
+
 /// A running Cassandra cluster.
+#[derive(Clone)]
 pub(super) struct Cassandra {
-    host: String,
-    pids: Vec<String>,
+    pub(super) nodes: Vec<IpAddr>,
+    pids: String,
 }
 
 impl Cassandra {
     /// Returns the cluster that `CASSANDRA` and `CASSANDRA_PIDS` name, if any.
-    pub(super) fn from_environment() -> Option<Self> {
-        let pids = env::var("CASSANDRA_PIDS").unwrap_or_default();
-        let pids = pids.split(',').filter(|pid| !pid.is_empty()).map(str::to_owned).collect();
-        Some(Self { host: env::var("CASSANDRA").ok()?, pids })
+    pub(super) fn from_environment() -> Result<Option<Self>> {
+        let Ok(nodes) = env::var("CASSANDRA") else { return Ok(None) };
+        let nodes = nodes.split(',').map(str::parse).collect::<Result<_, _>>();
+        let nodes = nodes.context("CASSANDRA must list IP addresses, separated by commas")?;
+        let pids = env::var("CASSANDRA_PIDS").context("set CASSANDRA_PIDS to the process ids")?;
+        Ok(Some(Self { nodes, pids }))
     }
 
     /// Repeats the workloads until all their costs are steady, or until the time limit.
-    pub(super) fn warm_up(&self, starling: &str) -> Result<()> {
+    pub(super) fn warm_up(&self) -> Result<()> {
+        let mut sides = [Side::cassandra(self)?];
+        mix::set_up(&mut sides, "lww")?;
+        let limit = wait::duration_of("WARM_UP_S", WARM_UP_MAX)?;
         let begun = wait::now();
         let mut histories = WORKLOADS.map(|_| Vec::new());
         while !histories.iter().all(|history| is_steady(history)) {
-            if begun.elapsed() >= WARM_UP_MAX {
-                println!("Cassandra was still warming up after {WARM_UP_MAX:?}.\n");
+            if begun.elapsed() >= limit {
+                println!("\nCassandra was still warming up after {limit:?}.");
                 break;
             }
-            for ((workload, _), history) in WORKLOADS.iter().zip(&mut histories) {
-                let Cost { cpu_us, per_second } = self.bench(starling, workload, &PASS)?;
-                eprintln!("warming Cassandra: {workload}, {cpu_us:.0} µs, {per_second:.0}/s");
-                // Without process ids the CPU time is unknown, so the elapsed time replaces it.
-                history.push(if cpu_us.is_nan() { 1e6 / per_second } else { cpu_us });
+            for (workload, history) in WORKLOADS.iter().zip(&mut histories) {
+                let cpu_us = lockstep::measure(&mut sides, workload, 2 * TURN_MAX)?.cpu_us(0);
+                eprintln!("warming Cassandra: {}, {cpu_us:.0} µs", workload.name);
+                history.push(cpu_us);
             }
         }
         Ok(())
     }
 
-    /// Runs one round, and adds its costs.
-    pub(super) fn measure(&self, starling: &str, costs: &mut Costs) -> Result<()> {
-        for (workload, name) in WORKLOADS {
-            costs.note(name, self.bench(starling, workload, &[])?);
+    /// Returns the CPU time of all nodes. Unlike Starling's, they have no metric for it.
+    pub(super) fn cpu_seconds(&self) -> Result<f64> {
+        let mut ticks = 0.0;
+        for pid in self.pids.split(',') {
+            let stat = fs::read_to_string(format!("/proc/{pid}/stat"))
+                .with_context(|| format!("CASSANDRA_PIDS: there is no process {pid:?}"))?;
+            // The command name may contain any character, and ends at the last parenthesis.
+            let fields = stat.rsplit(')').next().unwrap_or_default().split_whitespace();
+            ticks += fields.skip(11).take(2).map(str::parse::<f64>).sum::<Result<f64, _>>()?;
         }
-        Ok(())
-    }
-
-    fn bench(&self, starling: &str, workload: &str, more: &[&str]) -> Result<Cost> {
-        let mut options = [&["--plain"], more].concat();
-        options.extend(self.pids.iter().flat_map(|pid| ["--pid", pid]));
-        bench(starling, &self.host, workload, &options)
+        Ok(ticks / TICKS_PER_SECOND)
     }
 }
 

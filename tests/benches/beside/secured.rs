@@ -39,8 +39,9 @@ const EQUAL_RATE: [&str; 2] = ["--rate", "4000"];
 
 const AUTH_SUCCESS: u8 = 0x10;
 
-/// Runs the rounds, and adds their costs.
-pub(super) fn measure(starling: &str, costs: &mut Costs) -> Result<()> {
+/// Runs the rounds, and returns their costs.
+pub(super) fn measure(starling: &str) -> Result<Costs> {
+    let mut costs = Costs::default();
     let clusters = [builder(starling).start()?, builder(starling).secured().start()?];
     let [open_host, secured_host] = &clusters.each_ref().map(host);
     let secret = clusters[1].secret_file().display().to_string();
@@ -72,7 +73,8 @@ pub(super) fn measure(starling: &str, costs: &mut Costs) -> Result<()> {
         costs.note("calm read", read()?);
         costs.note("flood read", during_flood(clusters[1].addresses()[0], round, read)?);
     }
-    clusters.into_iter().try_for_each(Cluster::finish)
+    clusters.into_iter().try_for_each(Cluster::finish)?;
+    Ok(costs)
 }
 
 /// Times what binding a statement does for permissions, among 1 000 roles. The role has a grant on
