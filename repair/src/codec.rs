@@ -59,6 +59,11 @@ pub(crate) fn put_number(bytes: &mut Vec<u8>, mut number: u64) {
     }
 }
 
+/// Returns how many bytes [`put_number`] appends.
+pub(crate) fn number_len(number: u64) -> usize {
+    (number | 1).ilog2() as usize / 7 + 1
+}
+
 /// Appends a length-prefixed byte string.
 pub(crate) fn put_bytes(bytes: &mut Vec<u8>, value: &[u8]) {
     put_number(bytes, value.len() as u64);
@@ -167,7 +172,7 @@ mod tests {
         for number in [0, 1, 127, 128, 16_383, 16_384, u64::MAX - 1, u64::MAX] {
             let mut bytes = Vec::new();
             put_number(&mut bytes, number);
-            assert_eq!(read(&bytes), Ok(number));
+            assert_eq!((read(&bytes), number_len(number)), (Ok(number), bytes.len()));
         }
         assert_eq!(read(&[0x80, 0x00]), Err(Malformed::Number));
         assert_eq!(read(&[0xff; 10]), Err(Malformed::Number));

@@ -1,5 +1,5 @@
 //! Replica convergence: dotted version vectors, siblings, last-write-wins cells, hints, Merkle
-//! trees, anti-entropy and the change stream.
+//! trees, anti-entropy and the change stream. It also packs stored blocks of rows into columns.
 //!
 //! The crate is pure: no async, no clock, no randomness, no I/O.
 
@@ -10,6 +10,7 @@ mod renumber;
 pub mod bucket;
 pub mod cells;
 pub mod changes;
+pub mod columns;
 pub mod compare;
 pub mod completeness;
 pub mod expiry;

@@ -48,7 +48,7 @@ mod write;
 #[cfg(test)]
 pub(crate) mod samples;
 
-pub use apply::{ApplyResult, apply};
+pub use apply::{ApplyResult, adopts, apply};
 pub use cell::{CellContent, MergeCell};
 pub use cell_write::{CellEdit, CellWrite, IdempotencyKey, RowEdit};
 pub use codec::DecodeError;

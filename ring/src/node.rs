@@ -34,6 +34,8 @@ impl FromStr for HostId {
 ///
 /// Human-readable formats (JSON) use the text form, because their numbers cannot hold 128 bits.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+// With the alignment of `u128`, a third of each dot in memory would be padding.
+#[repr(C, packed(8))]
 pub struct StoreId(pub u128);
 
 impl StoreId {
@@ -52,7 +54,8 @@ impl StoreId {
 
 impl fmt::Display for StoreId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:032x}", self.0)
+        let Self(number) = *self;
+        write!(f, "{number:032x}")
     }
 }
 

@@ -743,6 +743,10 @@ pub struct StoreConfig {
     /// How long the rows of truncated and dropped tables are kept.
     #[serde(with = "units::duration")]
     pub keep_dropped: Duration,
+    /// Whether new `SSTables` store narrow rows column by column.
+    pub pack: bool,
+    /// Whether a block that passes its checksum but cannot be unpacked counts as damage.
+    pub discard_undecodable: bool,
 }
 
 impl Default for StoreConfig {
@@ -755,6 +759,8 @@ impl Default for StoreConfig {
             reserve_bytes: ByteSize::mib(64),
             queue_max: 16_384,
             keep_dropped: Duration::from_hours(24),
+            pack: true,
+            discard_undecodable: false,
         }
     }
 }

@@ -44,6 +44,12 @@ macro_rules! planted_bugs {
             /// a range deletion. The simulation has no RocksDB, so other tests must find this bug.
             #[serde(skip)]
             InsertHint,
+            /// The column codec packs blocks wrongly, which must cost only disk space.
+            #[serde(skip)]
+            WrongPacker,
+            /// The column codec misreads packed blocks, which must fail reads and lose no row.
+            #[serde(skip)]
+            WrongUnpacker,
             /// The purge job ends after its first pause.
             #[serde(skip)]
             LoseJob,
@@ -423,6 +429,10 @@ pub struct TestingConfig {
     pub forget_hints: bool,
     /// [`Fault::InsertHint`].
     pub insert_hint: bool,
+    /// [`Fault::WrongPacker`].
+    pub wrong_packer: bool,
+    /// [`Fault::WrongUnpacker`].
+    pub wrong_unpacker: bool,
     /// [`Fault::LoseJob`].
     pub lose_job: bool,
     /// Replaces [`crate::memory::LARGE_BYTES`] for rows and pages.
@@ -490,6 +500,8 @@ impl From<&TestingConfig> for Faults {
             config.forgets.then_some(Fault::ForgetRows),
             config.forget_hints.then_some(Fault::ForgetHints),
             config.insert_hint.then_some(Fault::InsertHint),
+            config.wrong_packer.then_some(Fault::WrongPacker),
+            config.wrong_unpacker.then_some(Fault::WrongUnpacker),
             config.lose_job.then_some(Fault::LoseJob),
         ];
         faults.into_iter().flatten().fold(Self::NONE, Self::with)

@@ -7,6 +7,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use repair::cells::{Expiry, Ranges, Row, WriteStamp};
+use repair::version::{
+    CellEdit, CellWrite, Change, Minter, RowEdit, SafeRule, VersionColumn, Write, stamp,
+};
 use ring::{HostId, StoreId};
 use schema::testing::{after, create_keyspace, create_table, formed, founded};
 use schema::{ClusterMetadata, Member, MetadataChange, Snapshot, TableSpec};
@@ -52,6 +55,38 @@ pub(crate) fn cell_row(column: u32, timestamp: i64, value: impl Into<Bytes>) -> 
 
 pub(crate) fn cell_bytes(column: u32, timestamp: i64, value: impl Into<Bytes>) -> Bytes {
     cell_row(column, timestamp, value).encode().into()
+}
+
+/// How a table of each conflict mode stores its rows.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum RowFormat {
+    Lww,
+    Siblings,
+    Merge,
+}
+
+impl RowFormat {
+    pub(crate) const ALL: [Self; 3] = [Self::Lww, Self::Siblings, Self::Merge];
+}
+
+/// The encoded row of a time series' point, with one `double`.
+pub(crate) fn point(format: RowFormat, number: u32) -> Bytes {
+    let timestamp = 1_800_000_000_000_000 + i64::from(number) * 1_000;
+    let value = f64::from(number.wrapping_mul(7_919) % 400) / 10.0;
+    let value = Bytes::copy_from_slice(&value.to_be_bytes());
+    let change = match format {
+        RowFormat::Lww => return cell_bytes(1, timestamp, value),
+        RowFormat::Siblings => {
+            let columns = [VersionColumn { id: 1, value: &value, expiry: Expiry::Never }];
+            Change::Insert { columns: columns.into_iter().collect(), marker: Expiry::Never }
+        }
+        RowFormat::Merge => {
+            let edits = vec![(1, CellEdit::Value(Some(value)))];
+            Change::from(CellWrite { edits, ..CellWrite::new(RowEdit::Insert, false) })
+        }
+    };
+    let mut minter = Minter { store: StoreId(7), epochs: || u64::from(number), rule: SafeRule };
+    stamp(None, &Write::blind(change, timestamp), &mut minter).unwrap().row.encode().into()
 }
 
 pub(crate) fn range_tombstone(start: &[u8], end: Option<&[u8]>, timestamp: i64) -> Ranges {

@@ -126,8 +126,16 @@ pub fn open(
 ) -> Result<OpenStore, OpenError> {
     let directory = DataDirectory::lock(path)?;
     rocks::sectors::replace_unreadable(&directory.rows_path(), false)?;
-    identity::refuse_newer_format(&directory)?;
-    let salvage = Salvage::of(directory.path(), directory.rows_path(), options);
+    let format = identity::refuse_newer_format(&directory)?;
+    let may_pack = match format {
+        Some(format) => format >= identity::PACKED_FORMAT,
+        // A salvage would otherwise unpack the whole store, which may not fit on the disk.
+        None => rocks::packing::is_used_in(&directory),
+    };
+    let packs = options.packs && may_pack;
+    let options = RocksOptions { packs, ..options.clone() };
+    rocks::packing::configure(&options);
+    let salvage = Salvage::of(directory.path(), directory.rows_path(), &options);
     let engine: Arc<dyn Engine> = Arc::new(salvage.open()?);
     directory::keep_space_for_next_start(path, engine.maintenance().space()?.free_bytes);
     let home = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());

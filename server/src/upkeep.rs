@@ -6,6 +6,7 @@ pub mod disk_health;
 pub mod handoff;
 pub mod index;
 pub mod moves;
+pub mod packing;
 pub mod pass;
 pub mod reclaim;
 pub mod rewrite;

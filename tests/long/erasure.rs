@@ -1,13 +1,16 @@
 //! After `starling erase` under load, no file of a node or of a new backup has an erased value.
 
 use std::fs;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use harness::checkers::WriteOutcome;
 use harness::commands::command_on;
 use harness::{Client, Cluster, Consistency, Node, Writer, Writers, place, remains};
+
+use crate::packed::{self, points};
 
 const MODES: [&str; 3] = ["siblings", "merge", "lww"];
 
@@ -105,6 +108,41 @@ fn no_file_has_an_erased_value_in_any_mode() -> Result<()> {
         orders += client.rows_at(&select, Consistency::Quorum)?.integer_at(0, 0)?;
     }
     ensure!(usize::try_from(orders)? == writers.acknowledged(), "{orders}: {}", writers.summary());
+    cluster.finish()
+}
+
+#[test]
+fn no_file_has_an_erased_number_of_a_packed_block() -> Result<()> {
+    let cluster = packed::filled(Cluster::builder("erasure-packed").nodes(1))?;
+    let node = &cluster.nodes()[0];
+    let data = [node.data_dir()];
+    let markers = |rows: Range<usize>| -> Vec<_> {
+        let of_mode = |mode| rows.clone().map(move |row| points::marker(mode, 0, row));
+        (0..points::MODES.len()).flat_map(of_mode).collect()
+    };
+    let erased = markers(1_000..1_020);
+    let kept = [markers(990..1_000), markers(1_020..1_030)].concat();
+    let has = |bytes: &[u8], value: &String| String::from_utf8_lossy(bytes).contains(value);
+    let expect_packed = |values: &[String]| {
+        let blocks = remains::packed_blocks(&data[0])?;
+        let found = remains::search(&data, values)?;
+        for value in values {
+            let mut blocks = blocks.iter();
+            let block = blocks.find(|(_, block)| block.unpacked.iter().any(|all| has(all, value)));
+            let (file, _) = block.with_context(|| format!("no packed block has {value}"))?;
+            ensure!(found.get(value).is_some_and(|files| files.contains(file)), "{found:#?}");
+        }
+        Ok(())
+    };
+    expect_packed(&erased)?;
+    for mode in points::MODES {
+        let rows = format!("at >= {} AND at < {}", points::time(1_000), points::time(1_020));
+        node.client()?.run(&format!("DELETE FROM app.{mode}_points WHERE k = 0 AND {rows}"))?;
+    }
+    cluster.command(0, &["erase", "--force"])?;
+    remains::expect_none(&data, &erased)?;
+    expect_packed(&kept)?;
+    assert_eq!(points::count(node, "app", 0..1)?, points::PER_SERIES - erased.len());
     cluster.finish()
 }
 

@@ -9,7 +9,7 @@
 //! ```
 //!
 //! An exit of a node fails the test, as does a warning in a log that no fault explains. So does a
-//! run in which a background job has never worked (`jobs`).
+//! run in which a background job has never worked (`jobs`), or in which no blocks were packed.
 //!
 //! `LIFE_S` sets the duration. `LIFE_SEED` replays a seed, with the same tables, operations and
 //! faults but different timing. `LIFE_SET` gives all nodes one more setting. `LIFE_ONLY` names
@@ -105,6 +105,7 @@ fn live(is_over: impl Fn(Duration, &[String]) -> Result<bool>) -> Result<()> {
         let missing = [idle_jobs.names(), operator.unused(), load.never_succeeded()].concat();
         eprintln!("not seen yet: {missing:?}");
         if is_over(began.elapsed(), &missing)? {
+            checks::expect_packed(&cluster)?;
             return cluster.finish();
         }
     }

@@ -35,6 +35,7 @@ mod memory_limits;
 mod monitoring;
 mod operations;
 mod overload;
+mod packed;
 mod pipelined;
 #[cfg(test)]
 mod power_disk;

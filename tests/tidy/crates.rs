@@ -35,7 +35,7 @@ const OURS: &[(&str, &[&str])] = &[
     ("shell", &["api", "driver", "security", "sql", "types"]),
     ("tools", &["api", "backup-store", "driver", "security", "shell", "sql", "types"]),
     ("starling", &["schema", "server", "shell", "tools"]),
-    ("tests/harness", &["driver", "ring", "security", "sql", "types"]),
+    ("tests/harness", &["driver", "repair", "ring", "security", "sql", "types"]),
     (
         "tests",
         &["driver", "harness", "repair", "ring", "schema", "security", "sql", "types", "wire"],
@@ -47,6 +47,7 @@ const OURS: &[(&str, &[&str])] = &[
 const THEIRS: &[(&str, &[&str])] = &[
     ("axum", &["server"]),
     ("rocksdb", &["server"]),
+    ("librocksdb-sys", &["server"]),
     ("chitchat", &["server"]),
     ("object_store", &["backup-store"]),
     ("scylla", &["driver", "tests", "tests/harness"]),

@@ -22,10 +22,10 @@ pub fn bind_batch(
 ) -> Result<Plan, PlanError> {
     let level = UsingPlan::default().write_level(request.consistency)?;
     let request = BindContext { consistency: level, ..*request };
-    let bound = (0..).zip(statements).map(|(number, (prepared, values))| {
-        prepared.modification(values, &statement_of(&request, number))
-    });
-    let bound = bound.collect::<Result<Vec<_>, _>>()?;
+    let mut bound = Vec::with_capacity(statements.len());
+    for (number, (prepared, values)) in (0..).zip(statements) {
+        bound.push(prepared.modification(values, &statement_of(&request, number))?);
+    }
     let kind = match kind {
         wire::BatchKind::Logged => BatchKind::Logged,
         wire::BatchKind::Unlogged => BatchKind::Unlogged,

@@ -374,7 +374,8 @@ impl ChangesOp {
         if is_batch {
             replaced::settle(&mut self.items);
         }
-        let (mut gathered, mut warnings) = (PartitionGrouper::default(), self.warnings.into_vec());
+        let mut gathered = PartitionGrouper::with_capacity(self.items.len());
+        let mut warnings = self.warnings.into_vec();
         for item in self.items {
             if let Item::Removal { rows, .. } = &item {
                 warnings.extend(rows.warning());

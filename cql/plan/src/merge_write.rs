@@ -77,7 +77,7 @@ impl WriteTarget {
             context: context.unwrap_or_default(),
             now: request.now_us,
             limits: request.limits.siblings,
-            ..Write::blind(Change::Cells(Box::new(cells)), request.write_time_us)
+            ..Write::blind(Change::from(cells), request.write_time_us)
         };
         changes.write(&self.table, key, write, reads_first)
     }

@@ -90,7 +90,7 @@ impl RemoveOp {
     pub(super) fn of_table(mut self, conflict: Conflict, origin: Option<Origin>) -> Self {
         if conflict.is_merge() {
             let cells = CellWrite::new(RowEdit::Delete, conflict.has_counters());
-            self.change = Change::Cells(Box::new(CellWrite { has_context: true, origin, ..cells }));
+            self.change = Change::from(CellWrite { has_context: true, origin, ..cells });
         }
         self
     }

@@ -27,6 +27,11 @@ impl RowList {
         8 + key.len() + row.len()
     }
 
+    /// Makes room for this many further bytes.
+    pub fn reserve(&mut self, bytes: usize) {
+        self.bytes.reserve(bytes);
+    }
+
     /// Adds a key and its row.
     #[inline]
     pub fn push(&mut self, key: &[u8], row: &[u8]) {
@@ -62,8 +67,12 @@ impl RowList {
     /// Decodes the keys and rows of a body as slices of it. Returns `None` if it is malformed.
     #[expect(clippy::needless_pass_by_value, reason = "the result takes over the buffer")]
     pub fn read(body: Bytes) -> Option<Vec<(Bytes, Bytes)>> {
-        let share = |(key, row)| (body.slice_ref(key), body.slice_ref(row));
-        Self::entries(&body).map(|entry| entry.map(share)).collect()
+        let mut rows = Vec::with_capacity(Self::entries(&body).count());
+        for entry in Self::entries(&body) {
+            let (key, row) = entry?;
+            rows.push((body.slice_ref(key), body.slice_ref(row)));
+        }
+        Some(rows)
     }
 
     /// Iterates over the keys and rows of a body. The last item is `None` if it is malformed.

@@ -2,7 +2,9 @@
 //!
 //! The commit loop calls this for every siblings row that a replica receives.
 
-use super::{ActorRule, EpochSource, Merged, Minter, Siblings};
+use ring::StoreId;
+
+use super::{ActorRule, EpochSource, Merged, MintContext, Minter, Siblings, VersionVector};
 
 /// The result of [`apply`].
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -39,9 +41,17 @@ pub fn apply<E: EpochSource, R: ActorRule>(
     ApplyResult { row, changed, duplicate_dots }
 }
 
+/// Whether [`apply`] would store a row with the vector `incoming` as it is, on a store that has no
+/// such row. The row then need not be decoded.
+pub fn adopts(incoming: &VersionVector, store: StoreId, rule: &impl ActorRule) -> bool {
+    !incoming.is_empty() && !rule.needs_fresh_epoch(MintContext { store, local: None, incoming })
+}
+
 #[cfg(test)]
 mod tests {
-    use super::super::samples::{dot, minter, row, version};
+    use proptest::prelude::*;
+
+    use super::super::samples::{dot, minter, row, siblings, version};
     use super::*;
 
     #[test]
@@ -104,5 +114,19 @@ mod tests {
         assert_eq!((applied.row.versions().len(), applied.duplicate_dots), (2, 1));
         let again = apply(Some(&applied.row), &incoming, false, &mut minter(1));
         assert_eq!((again.changed, again.duplicate_dots), (false, 0));
+    }
+
+    proptest! {
+        #[test]
+        fn a_row_is_adopted_exactly_if_its_first_merge_returns_it(
+            incoming in siblings(), store in 0..8_u128,
+        ) {
+            let mut minter = minter(store);
+            let is_adopted = adopts(incoming.vector(), minter.store, &minter.rule);
+            let applied = apply(None, &incoming, false, &mut minter);
+            let is_written = !incoming.is_unwritten();
+            let same = ApplyResult { row: incoming, changed: true, duplicate_dots: 0 };
+            prop_assert_eq!(is_adopted, is_written && applied == same);
+        }
     }
 }

@@ -20,9 +20,8 @@ use std::num::NonZeroU64;
 
 use ring::StoreId;
 
-use super::columns::ColumnsWriter;
 use super::{Actor, Columns, Dot, Expiry, Version, VersionColumn};
-use crate::codec::{Reader, put_bytes, put_number};
+use crate::codec::{Reader, put_number};
 
 /// The marker of every cell. It has always been expired, so it keeps no row live.
 pub(super) const CELL_MARKER: Expiry = Expiry::At(i64::MIN);
@@ -95,39 +94,25 @@ impl<'a> MergeCell<'a> {
 
     /// Encodes the cell as the columns of a version.
     pub(super) fn encode(&self) -> Columns {
-        let mut bytes = Vec::with_capacity(32 + self.value().map_or(0, <[u8]>::len));
-        let mut expiry = self.expiry;
+        let encode = |expiry, parts: &[&[u8]]| Columns::single(self.column, expiry, parts);
         match self.content {
-            CellContent::Value(value) => {
-                bytes.push(VALUE);
-                bytes.extend_from_slice(value);
-            }
-            CellContent::Null => {
-                bytes.push(NULL);
-                expiry = CELL_MARKER;
-            }
+            CellContent::Value(value) => encode(self.expiry, &[&[VALUE], value]),
+            CellContent::Null => encode(CELL_MARKER, &[&[NULL]]),
             CellContent::Element { path, value } => {
-                bytes.push(ELEMENT);
-                put_bytes(&mut bytes, path);
-                bytes.extend_from_slice(value);
+                let mut length = Vec::new();
+                put_number(&mut length, path.len() as u64);
+                encode(self.expiry, &[&[ELEMENT], &length, path, value])
             }
             CellContent::Shard { total } => {
-                bytes.push(SHARD);
-                bytes.extend_from_slice(&total.to_be_bytes());
-                expiry = Expiry::Never;
+                encode(Expiry::Never, &[&[SHARD], &total.to_be_bytes()])
             }
             CellContent::Reset { shard, total } => {
-                bytes.push(RESET);
-                bytes.extend_from_slice(&shard.actor.store.0.to_be_bytes());
-                put_number(&mut bytes, shard.actor.epoch);
-                put_number(&mut bytes, shard.counter.get());
-                bytes.extend_from_slice(&total.to_be_bytes());
-                expiry = CELL_MARKER;
+                let mut dot = shard.actor.store.0.to_be_bytes().to_vec();
+                put_number(&mut dot, shard.actor.epoch);
+                put_number(&mut dot, shard.counter.get());
+                encode(CELL_MARKER, &[&[RESET], &dot, &total.to_be_bytes()])
             }
         }
-        let mut writer = ColumnsWriter::with_capacity(16 + bytes.len());
-        writer.push(VersionColumn { id: self.column, value: &bytes, expiry });
-        writer.finish()
     }
 }
 

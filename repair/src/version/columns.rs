@@ -15,7 +15,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::DecodeError;
-use crate::codec::{Reader, put_number};
+use crate::codec::{Reader, number_len, put_number};
 
 /// An expiry time. A later expiry compares greater.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
@@ -66,6 +66,20 @@ impl Columns {
             last = Some(id);
         }
         Ok(Self(bytes))
+    }
+
+    /// Returns one column whose value is the concatenation of `parts`.
+    pub(super) fn single(id: u32, expiry: Expiry, parts: &[&[u8]]) -> Self {
+        let len: usize = parts.iter().map(|part| part.len()).sum();
+        let instant_len = if expiry == Expiry::Never { 0 } else { size_of::<i64>() };
+        let head_len = number_len(id.into()) + number_len((len as u64) << 1) + instant_len;
+        // `Bytes` needs a second allocation for a buffer that has room left.
+        let mut bytes = Vec::with_capacity(head_len + len);
+        put_head(&mut bytes, id, len, expiry);
+        for part in parts {
+            bytes.extend_from_slice(part);
+        }
+        Self(bytes.into())
     }
 
     /// The bytes of all columns. Equal columns have equal bytes.
@@ -170,28 +184,29 @@ pub(super) struct ColumnsWriter {
 }
 
 impl ColumnsWriter {
-    pub(super) fn with_capacity(bytes: usize) -> Self {
-        Self { bytes: Vec::with_capacity(bytes), last: None }
-    }
-
     /// Adds a column whose id must be greater than those before it.
     pub(super) fn push(&mut self, column: VersionColumn<'_>) {
         assert!(self.last.is_none_or(|last| last < column.id), "columns are pushed in order");
         self.last = Some(column.id);
-        let length = (column.value.len() as u64) << 1;
-        put_number(&mut self.bytes, column.id.into());
-        match column.expiry {
-            Expiry::Never => put_number(&mut self.bytes, length),
-            Expiry::At(instant) => {
-                put_number(&mut self.bytes, length | 1);
-                self.bytes.extend_from_slice(&instant.to_be_bytes());
-            }
-        }
+        put_head(&mut self.bytes, column.id, column.value.len(), column.expiry);
         self.bytes.extend_from_slice(column.value);
     }
 
     pub(super) fn finish(self) -> Columns {
         Columns(self.bytes.into())
+    }
+}
+
+/// Appends what precedes a column's value of `len` bytes.
+fn put_head(bytes: &mut Vec<u8>, id: u32, len: usize, expiry: Expiry) {
+    let length = (len as u64) << 1;
+    put_number(bytes, id.into());
+    match expiry {
+        Expiry::Never => put_number(bytes, length),
+        Expiry::At(instant) => {
+            put_number(bytes, length | 1);
+            bytes.extend_from_slice(&instant.to_be_bytes());
+        }
     }
 }
 

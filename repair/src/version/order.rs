@@ -24,10 +24,9 @@ use smallvec::SmallVec;
 use twox_hash::XxHash3_64;
 
 use super::cell::CELL_MARKER;
-use super::columns::ColumnsWriter;
 use super::{
     Actor, CellContent, ClientClock, ClientId, Columns, Origin, RowEdit, Siblings, Version,
-    VersionColumn, WriteWarnings,
+    WriteWarnings,
 };
 use crate::codec::{Reader, put_number};
 
@@ -157,9 +156,7 @@ impl Scope {
             put_number(&mut bytes, u64::from(*column));
             put_number(&mut bytes, *part);
         }
-        let mut writer = ColumnsWriter::with_capacity(24 + bytes.len());
-        writer.push(VersionColumn { id: RECORD_COLUMN, value: &bytes, expiry: CELL_MARKER });
-        writer.finish()
+        Columns::single(RECORD_COLUMN, CELL_MARKER, &[&bytes])
     }
 }
 

@@ -1,6 +1,7 @@
 //! A client's write to one row of a siblings table or a merge table, as the replica receives it.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -91,8 +92,9 @@ pub enum Change {
         /// The expiry of the row marker.
         marker: Expiry,
     },
-    /// Replaces single cells. Every write to a merge table is of this kind.
-    Cells(Box<CellWrite>),
+    /// Replaces single cells. Every write to a merge table is of this kind. The coordinator keeps
+    /// the write for another attempt, and shares it with the stamp.
+    Cells(Arc<CellWrite>),
 }
 
 /// What UPDATE does to one column.
@@ -191,6 +193,12 @@ impl From<ListEnd> for crate::cells::ListEnd {
     }
 }
 
+impl From<CellWrite> for Change {
+    fn from(cells: CellWrite) -> Self {
+        Self::Cells(Arc::new(cells))
+    }
+}
+
 impl Change {
     /// Returns the column changes, if the new version is built from a base version.
     pub fn changes_to_base(&self) -> Option<&BTreeMap<u32, ColumnChange>> {
@@ -213,6 +221,14 @@ impl Change {
     pub fn as_cells(&self) -> Option<&CellWrite> {
         match self {
             Self::Cells(cells) => Some(cells),
+            _ => None,
+        }
+    }
+
+    /// Like [`Self::as_cells`], for changing the write. Clones of this change are not affected.
+    pub fn as_cells_mut(&mut self) -> Option<&mut CellWrite> {
+        match self {
+            Self::Cells(cells) => Some(Arc::make_mut(cells)),
             _ => None,
         }
     }

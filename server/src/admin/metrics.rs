@@ -76,6 +76,9 @@ fn store(registry: &mut Registry, state: &AdminState) {
     }
     let unreadable = engine.unreadable_operands;
     total(registry, "store_unreadable_operands", "Unreadable merge operands", unreadable);
+    total(registry, "store_packed_blocks", "Blocks stored column by column", engine.packed_blocks);
+    let help = "Blocks stored unpacked, because their packed form was wrong";
+    total(registry, "store_pack_failures", help, engine.pack_failures);
     let pending = "Estimated bytes of SSTables pending compaction";
     gauge(registry, "store_compaction_pending_bytes", pending, engine.compaction_bytes);
     if let Ok(space) = state.engine.maintenance().space() {

@@ -17,7 +17,7 @@ use std::time::Duration;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use plan::{Changes, ChangesRead, PlanError, ResultFormat, WritePlan};
-use repair::version::{Change, Guard};
+use repair::version::Guard;
 use schema::{Order, PartitionWrite, RangeRead, RowCopy, RowKey, RowRead, Table};
 use types::Consistency;
 use wire::{ErrorKind, ErrorReply};
@@ -110,7 +110,7 @@ impl Front {
     /// one. Increments may then exceed the range of `bigint`.
     fn hide_stored_values(writes: &mut [PartitionWrite]) {
         for write in writes.iter_mut().flat_map(PartitionWrite::versioned_mut) {
-            if let Change::Cells(cells) = &mut write.change {
+            if let Some(cells) = write.change.as_cells_mut() {
                 cells.skip_range_checks();
             } else if write.guard != Guard::Off {
                 write.guard = Guard::Rows;

@@ -312,7 +312,8 @@ fn read_metadata<'a>(value_of: impl Fn(&str) -> Option<&'a str>) -> Option<PeerM
 }
 
 fn write_bound(store: StoreId, bound_us: i64) -> String {
-    format!("{:x}.{bound_us}", store.0)
+    let number = store.0;
+    format!("{number:x}.{bound_us}")
 }
 
 fn read_bound(value: &str) -> Option<(StoreId, i64)> {

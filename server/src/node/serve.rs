@@ -274,6 +274,8 @@ async fn open(
         // Deletes and the register may use three quarters of the reserve. The rest stays free.
         floor_bytes: config.store.reserve_bytes.bytes() / 4,
         open_files_max: files.tables,
+        packs: config.store.pack,
+        discards_undecodable: config.store.discard_undecodable,
         faults: config.faults(),
     };
     let fresh = move || random.next_u128();
@@ -440,6 +442,11 @@ impl NodeParts {
         jobs.start("compaction", upkeep::reclaim::compaction::run(replica, clock));
         let (engine, clock) = (Arc::clone(&self.engine), Arc::clone(&self.clock));
         jobs.start("small tables", upkeep::reclaim::small_tables::join(engine, clock));
+        if self.config.store.pack {
+            let cluster = Arc::clone(&self.cluster);
+            let engine = Arc::clone(&self.engine);
+            jobs.start("packing", upkeep::packing::start(cluster, self.commits.clone(), engine));
+        }
     }
 
     /// Starts the heartbeat whose gaps show a pause. Its thread ends with the node.

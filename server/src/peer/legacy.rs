@@ -150,7 +150,7 @@ mod tests {
         let origin = Origin { client: ClientId(7), timestamp_us: 1, arrived_us: 2, clock: None };
         let clock = ClientClock { behind_us: 3, delay_us: 4, is_measured: true };
         let merge = VersionedChange {
-            change: Change::Cells(Box::new(CellWrite::new(RowEdit::Delete, false))),
+            change: Change::from(CellWrite::new(RowEdit::Delete, false)),
             origin: Some((origin, Some(clock))),
             ..removal()
         };

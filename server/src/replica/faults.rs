@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use repair::cells;
 use repair::version::{
-    Actor, ActorRule, CellContent, Change, CounterOverflow, Dot, EpochSource, MintContext,
-    SafeRule, Siblings, Stamped, Version, Write,
+    Actor, ActorRule, CellContent, CounterOverflow, Dot, EpochSource, MintContext, SafeRule,
+    Siblings, Stamped, Version, Write,
 };
 use schema::RowKey;
 
@@ -58,7 +58,7 @@ pub(super) fn static_row_tombstones(rows: &[(Bytes, Bytes)]) -> Vec<(Bytes, Byte
 /// For `VectorWithoutCells`: removes the cells that `local` lacks from the row that was
 /// read.
 pub(super) fn without_found_cells(write: &mut Write, local: Option<&Siblings>) {
-    let Change::Cells(cells) = &mut write.change else { return };
+    let Some(cells) = write.change.as_cells_mut() else { return };
     let is_local = |version: &&Version| local.is_some_and(|row| row.versions().contains(version));
     cells.found = (cells.found.as_ref())
         .map(|found| with_versions(found, found.versions().iter().filter(is_local).cloned()));

@@ -7,6 +7,7 @@ pub(super) mod large_tables;
 mod newer_rows;
 pub(super) mod range_deletes;
 pub(super) mod receipts;
+mod row_slots;
 pub(super) mod stamp;
 pub(super) mod stand_in_quota;
 pub(super) mod throttle;

@@ -394,6 +394,12 @@ impl Committer {
         Ok(self.store_identity())
     }
 
+    /// See [`Identity::raise_format`].
+    fn raise_format(&self) -> Result<StoreIdentity, EngineError> {
+        self.identity.lock().raise_format(self.engine.as_ref())?;
+        Ok(self.store_identity())
+    }
+
     /// Records a clean shutdown. This is the loop's last action.
     fn finish(&self) -> Result<(), EngineError> {
         let stopped = self.shared.writer.lock().stop(self.engine.as_ref());

@@ -132,6 +132,13 @@ pub enum EngineError {
     },
     #[error("the disk failed: {reason}")]
     Io { kind: io::ErrorKind, reason: String },
+    /// A packed block has passed its checksum, so the fault is probably in the codec.
+    #[error(
+        "this program cannot unpack a block of rows that is intact on disk. Run a release that \
+         corrects this, or set store.discard_undecodable on one node at a time to replace such \
+         blocks with the rows of other replicas"
+    )]
+    Undecodable,
     /// A file of a backup could not be fetched from its object store.
     #[error("{reason}")]
     Unfetched { reason: String, is_damaged: bool },
@@ -176,6 +183,10 @@ pub struct EngineStats {
     pub operands_merged: u64,
     /// Unreadable values and operands, counted each time that a merge encounters them.
     pub unreadable_operands: u64,
+    /// Blocks that this process has stored column by column.
+    pub packed_blocks: u64,
+    /// Blocks that this process has stored unpacked, because their packed form was wrong.
+    pub pack_failures: u64,
     /// How often the store was found damaged and salvaged, over all starts.
     pub salvages: u64,
     /// The estimated bytes of `SSTables` that await compaction.

@@ -30,8 +30,11 @@ use super::records::old_copy::OldCopy;
 use super::records::{lone_writes, recovered, suspect_ranges};
 use super::runs::{RunStart, Runs};
 
-/// The format of data directories that this release writes.
-pub const FORMAT: u32 = 1;
+/// The format of a new data directory.
+const FIRST_FORMAT: u32 = 1;
+
+/// The format of a data directory whose `SSTables` may have packed blocks. It is the newest one.
+pub const PACKED_FORMAT: u32 = 2;
 
 pub(crate) const NAME: &str = "identity";
 const MAGIC: &[u8; 8] = b"STARLING";
@@ -190,6 +193,7 @@ pub struct StoreIdentity {
 /// The identity of a store. The commit lanes share it.
 pub struct Identity {
     files: Box<dyn Directory>,
+    format: u32,
     current: StoreIdentity,
     counter: u64,
     runs: Arc<Runs>,
@@ -200,6 +204,8 @@ pub struct Identity {
 /// The identity record on disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Record {
+    /// The format of the data directory. It is the higher one if the two copies differ.
+    pub(super) format: u32,
     pub(super) host: HostId,
     pub(super) store: StoreId,
     /// Rises with every start.
@@ -215,13 +221,15 @@ enum RecordState {
     Record(Record),
 }
 
-/// Rejects a data directory that a later release wrote. Call this before the rows are opened.
-pub fn refuse_newer_format(files: &dyn Directory) -> Result<(), IdentityError> {
+/// Rejects a data directory that a later release wrote, and otherwise returns the format in its
+/// file, if that is readable. Call this before the rows are opened.
+pub fn refuse_newer_format(files: &dyn Directory) -> Result<Option<u32>, IdentityError> {
     match read(files.read(NAME)?.as_deref()) {
         RecordState::Newer { format } => {
-            Err(IdentityError::NewerFormat { found: format, known: FORMAT })
+            Err(IdentityError::NewerFormat { found: format, known: PACKED_FORMAT })
         }
-        RecordState::Nothing | RecordState::Damage | RecordState::Record(_) => Ok(()),
+        RecordState::Record(record) => Ok(Some(record.format)),
+        RecordState::Nothing | RecordState::Damage => Ok(None),
     }
 }
 
@@ -334,7 +342,10 @@ impl Identity {
             super::legacy::delete_saved_journal(&mut batch);
         }
         DroppedRecords::resume(engine, counter, &mut batch)?;
-        let identity = Self { files, current, counter, runs, is_closed: start.drops_old_rows };
+        let records = [file, rows].into_iter().filter_map(RecordState::record);
+        let format = records.map(|record| record.format).max().unwrap_or(FIRST_FORMAT);
+        let is_closed = start.drops_old_rows;
+        let identity = Self { files, format, current, counter, runs, is_closed };
         identity.persist(engine, current, batch)?;
         Ok(identity)
     }
@@ -370,6 +381,17 @@ impl Identity {
         Ok(())
     }
 
+    /// Gives the data directory [`PACKED_FORMAT`].
+    pub fn raise_format(&mut self, engine: &dyn Engine) -> Result<(), EngineError> {
+        if self.format < PACKED_FORMAT {
+            let StoreIdentity { host, store, .. } = self.current;
+            let record = Record { format: PACKED_FORMAT, host, store, counter: self.counter };
+            self.write_copies(engine, record, Batch::default())?;
+            self.format = PACKED_FORMAT;
+        }
+        Ok(())
+    }
+
     /// Writes both copies of the identity record, the first one with `batch`. Then clears any
     /// damage found at startup, which does not affect the new record.
     fn persist(
@@ -387,15 +409,25 @@ impl Identity {
         {
             suspect_ranges::note(engine, vec![KeyRange::all()])?;
         }
-        let bytes = Record { host, store, counter: self.counter }.encode();
-        batch.put(Family::Local, NAME, bytes.clone());
-        engine.commit(&batch, Durability::Synced)?;
-        self.files.replace(NAME, &bytes)?;
+        let record = Record { format: self.format, host, store, counter: self.counter };
+        self.write_copies(engine, record, batch)?;
         if engine.maintenance().recovery() == Recovery::Whole {
             Ok(())
         } else {
             engine.maintenance().settle()
         }
+    }
+
+    fn write_copies(
+        &self,
+        engine: &dyn Engine,
+        record: Record,
+        mut batch: Batch,
+    ) -> Result<(), EngineError> {
+        let bytes = record.encode();
+        batch.put(Family::Local, NAME, bytes.clone());
+        engine.commit(&batch, Durability::Synced)?;
+        self.files.replace(NAME, &bytes)
     }
 }
 
@@ -414,7 +446,7 @@ fn judge(
     let draw = |reason, old| Ok(BootDecision::Draw { reason, old });
     match (file, rows) {
         (Newer { format }, _) | (_, Newer { format }) => {
-            Err(IdentityError::NewerFormat { found: format, known: FORMAT })
+            Err(IdentityError::NewerFormat { found: format, known: PACKED_FORMAT })
         }
         (Record(file), Record(rows)) => {
             if file.host != rows.host {
@@ -466,7 +498,7 @@ impl Record {
     pub(super) fn encode(&self) -> Bytes {
         let mut out = Vec::with_capacity(RECORD_BYTES);
         out.put_slice(MAGIC);
-        out.put_u32(FORMAT);
+        out.put_u32(self.format);
         out.put_u128(self.host.0.as_u128());
         out.put_u128(self.store.0);
         out.put_u64(self.counter);
@@ -482,7 +514,7 @@ fn read(bytes: Option<&[u8]>) -> RecordState {
     let Ok(content) = repair::unseal(bytes) else { return RecordState::Damage };
     let Some(mut body) = content.strip_prefix(MAGIC) else { return RecordState::Damage };
     match body.try_get_u32() {
-        Ok(FORMAT) if bytes.len() == RECORD_BYTES => {
+        Ok(format @ FIRST_FORMAT..=PACKED_FORMAT) if bytes.len() == RECORD_BYTES => {
             let host = HostId(uuid::Uuid::from_u128(body.get_u128()));
             let store = StoreId(body.get_u128());
             let counter = body.get_u64();
@@ -490,9 +522,9 @@ fn read(bytes: Option<&[u8]>) -> RecordState {
             if counter > u64::MAX / 2 {
                 return RecordState::Damage;
             }
-            RecordState::Record(Record { host, store, counter })
+            RecordState::Record(Record { format, host, store, counter })
         }
-        Ok(format) if format > FORMAT => RecordState::Newer { format },
+        Ok(format) if format > PACKED_FORMAT => RecordState::Newer { format },
         _ => RecordState::Damage,
     }
 }

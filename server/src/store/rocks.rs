@@ -27,6 +27,7 @@ mod log_padding;
 mod memtable_size;
 mod open;
 mod pacing;
+pub(super) mod packing;
 mod partition_filter;
 mod read;
 mod read_time;
@@ -97,6 +98,11 @@ pub struct RocksOptions {
     /// All writes are refused if less disk space than this is free, so that the WAL never hits a
     /// full disk.
     pub floor_bytes: u64,
+    /// Whether the blocks of narrow rows are packed from the start; see
+    /// [`Maintenance::start_packing`].
+    pub packs: bool,
+    /// Whether a block that cannot be unpacked counts as damage.
+    pub discards_undecodable: bool,
     /// Fault injection for tests.
     pub faults: Faults,
 }
@@ -111,6 +117,8 @@ impl Default for RocksOptions {
             log_bytes_max: 64 << 20,
             reserve_bytes: 256 << 20,
             floor_bytes: 64 << 20,
+            packs: false,
+            discards_undecodable: false,
             faults: Faults::NONE,
         }
     }
@@ -147,6 +155,7 @@ pub struct RocksEngine {
     salvages: u64,
     /// The number of sorted files so far, which names the next one.
     files_written: AtomicU64,
+    is_packing: AtomicBool,
     is_stopped: AtomicBool,
 }
 
@@ -209,6 +218,7 @@ impl RocksEngine {
             visibility: Visibility::new(Arc::clone(&db)),
             db,
             path: path.to_owned(),
+            is_packing: AtomicBool::new(options.packs),
             options,
             recovery: Mutex::new(recovery),
             log: Mutex::new(Log::new(watermark)),
@@ -395,6 +405,7 @@ impl Maintenance for RocksEngine {
         let mut stats = *self.written.lock();
         self.reads.add_to(&mut stats);
         self.merges.add_to(&mut stats);
+        packing::add_counts(&mut stats);
         stats.salvages = self.salvages;
         let pending = properties::ESTIMATE_PENDING_COMPACTION_BYTES;
         let pending = |family| self.db.property_int_value_cf(self.family(family), pending);
@@ -524,6 +535,10 @@ impl Maintenance for RocksEngine {
         self.link_into(folder)
     }
 
+    fn start_packing(&self) -> Result<(), EngineError> {
+        self.enable_packing()
+    }
+
     fn stop(&self) -> bool {
         let was_stopped = self.is_stopped.swap(true, Ordering::SeqCst);
         self.db.cancel_all_background_work(false);
@@ -566,13 +581,22 @@ fn read_error(error: rocksdb::Error) -> EngineError {
     let reason = error.into_string();
     match kind {
         // RocksDB reports some errors of the operating system as corruption.
-        _ if is_of_system(&reason) => EngineError::Io { kind: std::io::ErrorKind::Other, reason },
+        _ if is_of_system(&reason) => system_error(reason),
         ErrorKind::Corruption => EngineError::Corrupt { reason },
         // A file in the manifest is missing. The crate does not expose the subtype of I/O errors.
         ErrorKind::IOError if reason.contains("No such file") => EngineError::Corrupt { reason },
         ErrorKind::Incomplete => EngineError::NotCached,
         ErrorKind::ShutdownInProgress => EngineError::Closed,
         _ => EngineError::Io { kind: std::io::ErrorKind::InvalidData, reason },
+    }
+}
+
+/// Converts a message for which [`is_of_system`] holds.
+fn system_error(reason: String) -> EngineError {
+    if reason.contains(packing::UNDECODABLE) {
+        EngineError::Undecodable
+    } else {
+        EngineError::Io { kind: std::io::ErrorKind::Other, reason }
     }
 }
 

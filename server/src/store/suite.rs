@@ -45,6 +45,10 @@ pub(super) trait Lab: Sized {
     fn table_entries(&self) -> Option<[u64; Family::ALL.len()]> {
         None
     }
+    /// Counts the blocks that were packed so far, if the engine packs any.
+    fn packed_blocks(&self) -> Option<u64> {
+        None
+    }
     fn leave_only_the_reserve(&mut self);
     fn leave_no_room(&mut self);
     /// Makes the rows unreadable.

@@ -14,7 +14,7 @@ fn busy_rows_and_a_counter_are_right_after_many_crashes() {
     let update = |edit, has_counters| {
         let edits = vec![(COLUMN, edit)];
         let cells = CellWrite { edits, ..CellWrite::new(RowEdit::Update, has_counters) };
-        write(&VersionVector::default(), Change::Cells(Box::new(cells)))
+        write(&VersionVector::default(), Change::from(cells))
     };
     let mut store = Store::new(1);
     for count in 1..=CRASHES as u64 {

@@ -103,7 +103,12 @@ impl Store {
         rule: R,
     ) -> Result<Vec<Stamped>, Refused<WriteFailure>> {
         let stamp = self.stamp_mutation(changes, rule);
-        Ok(self.committer.run(stamp)??.stamped.clone())
+        let made = self.committer.run(stamp)??;
+        let mut stamped = made.stamped.clone();
+        for (at, (_, row)) in made.last_results.iter().zip(&made.rows) {
+            stamped[*at].row = Siblings::decode(row).expect("the stamp has encoded it");
+        }
+        Ok(stamped)
     }
 
     /// The mutation that stamps these changes, without limits.

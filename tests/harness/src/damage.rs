@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
 
-use crate::TestRng;
+use crate::{TestRng, remains};
 
 /// Size of a misdirected write.
 const CHUNK: usize = 4096;
@@ -172,13 +172,19 @@ pub fn largest_table(data: &Path) -> Result<PathBuf> {
     Ok(row_tables(data)?.into_iter().max_by_key(|it| it.1).context("there is no table")?.0)
 }
 
-/// Flips a bit in the middle of the largest `SSTable`, which corrupts one of its data blocks.
+/// Flips a bit in the middle of the data blocks of the largest `SSTable`. Packed blocks can be
+/// smaller than the filter and the index that follow them.
 pub fn flip_in_largest_table(data: &Path) -> Result<()> {
     let table = largest_table(data)?;
-    let content = fs::read(&table)?;
-    let middle = content.len() / 2;
-    let handle = OpenOptions::new().write(true).open(&table)?;
-    handle.write_all_at(&[content[middle] ^ 1], middle as u64)?;
+    let blocks = remains::table::decode(&fs::read(&table)?, &mut |_| {})?;
+    flip_bit(&table, blocks.last().context("the table has no data block")?.bytes.end / 2)
+}
+
+/// Flips a bit of the byte at this offset.
+pub fn flip_bit(file: &Path, at: usize) -> Result<()> {
+    let byte = *fs::read(file)?.get(at).context("the file is too short")?;
+    let handle = OpenOptions::new().write(true).open(file)?;
+    handle.write_all_at(&[byte ^ 1], at as u64)?;
     Ok(handle.sync_all()?)
 }
 

@@ -3,13 +3,13 @@
 //! The search uses no code of RocksDB, which would hide old versions. It looks at the plain bytes
 //! of every file, and also at
 //!
-//! - every block of an `SSTable` after its decompression, and every key with its shared prefix,
+//! - every block of an `SSTable`, decompressed or unpacked, and every key with its shared prefix,
 //! - the records of a WAL or a manifest, without the headers that divide them,
 //! - the members of an archive.
 //!
 //! Invariant: an `SSTable` that cannot be decoded completely is an error.
 
-mod table;
+pub(crate) mod table;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -20,6 +20,8 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 
 use crate::wait;
+
+pub use table::DataBlock;
 
 /// How long a running node may write a new file before the search has caught up with it.
 const LIMIT: Duration = Duration::from_mins(3);
@@ -35,26 +37,25 @@ pub type Remains = BTreeMap<String, BTreeSet<PathBuf>>;
 /// Backups must not be encrypted.
 pub fn search(places: &[PathBuf], values: &[String]) -> Result<Remains> {
     let mut search = Search::new(values)?;
-    let mut searched = BTreeSet::new();
     for place in places {
-        ensure!(place.exists(), "{} does not exist", place.display());
-        // A compaction may move a value into a new file before its old one is read.
-        wait::until_true("a listing without new files", LIMIT, || {
-            let mut files = list(place)?;
-            files.retain(|file| !searched.contains(file));
-            for file in &files {
-                let Some(content) = unless_gone(fs::read(file))? else { continue };
-                let is_unfinished = file.extension().is_some_and(|extension| extension == "sst")
-                    && !table::is_table(&content);
-                if !is_unfinished {
-                    search.file(file, &content).with_context(|| file.display().to_string())?;
-                    searched.insert(file.clone());
-                }
-            }
-            Ok(files.is_empty())
-        })?;
+        read_files(place, |file, content| search.file(file, content))?;
     }
     Ok(search.found)
+}
+
+/// Returns the packed blocks of the `SSTables` in a data directory or a backup, each with its file.
+/// During a compaction, this may include both its input and its output.
+pub fn packed_blocks(place: &Path) -> Result<Vec<(PathBuf, DataBlock)>> {
+    let mut packed = Vec::new();
+    read_files(place, |file, content| {
+        if table::is_table(content) {
+            let mut blocks = table::decode(content, &mut |_| {})?;
+            blocks.retain(|block| block.unpacked.is_some());
+            packed.extend(blocks.into_iter().map(|block| (file.to_owned(), block)));
+        }
+        Ok(())
+    })?;
+    Ok(packed)
 }
 
 /// Fails unless the search finds every value.
@@ -115,6 +116,27 @@ impl<'a> Search<'a> {
             }
         }
     }
+}
+
+/// Passes each file in and below `place` to `take`, once.
+fn read_files(place: &Path, mut take: impl FnMut(&Path, &[u8]) -> Result<()>) -> Result<()> {
+    ensure!(place.exists(), "{} does not exist", place.display());
+    let mut taken = BTreeSet::new();
+    // A compaction may move a value into a new file before its old one is read.
+    wait::until_true("a listing without new files", LIMIT, || {
+        let mut files = list(place)?;
+        files.retain(|file| !taken.contains(file));
+        for file in &files {
+            let Some(content) = unless_gone(fs::read(file))? else { continue };
+            let is_unfinished = file.extension().is_some_and(|extension| extension == "sst")
+                && !table::is_table(&content);
+            if !is_unfinished {
+                take(file, &content).with_context(|| file.display().to_string())?;
+                taken.insert(file.clone());
+            }
+        }
+        Ok(files.is_empty())
+    })
 }
 
 /// Returns the content of a WAL or a manifest without its headers.

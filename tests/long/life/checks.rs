@@ -11,11 +11,12 @@ use anyhow::{Context as _, Result, ensure};
 use harness::checkers::table::FoundRows;
 use harness::cluster::{settle, wait_equal_at};
 use harness::cql::Ask;
-use harness::{Client, Cluster, Consistency, Node, Rows, admin, wait};
+use harness::{Client, Cluster, Consistency, Node, Rows, admin, remains, wait};
 
 use super::load::Load;
 use super::operations::{Backup, define, retry};
 use super::tables::{GROUPS, Query, Table, Usage, tick};
+use crate::packed::PACK_FAILURES;
 
 /// The limit until the tombstones of the replicas are equal too. That can take a daily pass, which
 /// starts within two minutes and is slow on a busy machine.
@@ -26,6 +27,7 @@ pub(super) fn after_operation(cluster: &mut Cluster, load: &Load) -> Result<()> 
     cluster.wait_ready()?;
     cluster.check_logs()?;
     cluster.wait_alive()?;
+    ensure!(retry(|| cluster.total(PACK_FAILURES))? == 0, "a block could not be packed");
     for table in load.tables.iter().filter(|table| table.usage == Usage::Archive) {
         for node in cluster.running() {
             Reader::of_replica(node.address()).check(table, Query::Scan)?;
@@ -59,6 +61,19 @@ pub(super) fn checkpoint(cluster: &mut Cluster, load: &Load, backup: &Backup) ->
     eprintln!("         the replicas are checked after {:.1?}", began.elapsed());
     wait_equal_at(&nodes, 3, EQUAL_WITHIN)?;
     after_operation(cluster, load)
+}
+
+/// Checks that the life has tested packed blocks. The narrow archive alone has three replicas of
+/// each row, but some may be in memtables or share a block with another table.
+pub(super) fn expect_packed(cluster: &Cluster) -> Result<()> {
+    let mut rows = 0;
+    for node in cluster.running() {
+        let blocks = remains::packed_blocks(&node.data_dir().join("rows"))?;
+        rows += blocks.iter().map(|(_, block)| block.entries).sum::<usize>();
+    }
+    eprintln!("         {rows} rows are in packed blocks");
+    ensure!(rows >= Table::all_keys().len(), "only {rows} rows are in packed blocks");
+    Ok(())
 }
 
 /// Waits until no write is under way, and each node reports that its peers have all its rows.

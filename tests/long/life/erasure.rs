@@ -40,7 +40,9 @@ pub(super) fn erase(
     victim: Option<usize>,
 ) -> Result<()> {
     let usages = [Usage::Busy, Usage::Followed, Usage::Scratch];
-    let tables = load.tables.iter().filter(|table| usages.contains(&table.usage));
+    // The search is for texts, which a narrow table lacks.
+    let tables =
+        load.tables.iter().filter(|table| usages.contains(&table.usage) && !table.is_narrow);
     let first_row = FIRST_ROW + load.tables.iter().map(Table::acknowledged).sum::<usize>();
     let keys = (0..VALUES).map(|number| (number % PARTITIONS, first_row + number));
     let mut values = Vec::new();

@@ -346,12 +346,11 @@ fn requests(table: &Table) -> Vec<Request> {
         Usage::Series => return [vec![Request::Append; 7], vec![Request::Read]].concat(),
         Usage::Counters => return vec![Request::Increment, Request::KeyedIncrement, Request::Read],
         Usage::Followed | Usage::Scratch => vec![Request::Read],
-        Usage::Busy => [
-            vec![Request::Read, Request::ReadIndex, Request::ReadView],
-            vec![Request::ChangeRecent; 8],
-        ]
-        .concat(),
+        Usage::Busy => [vec![Request::Read], vec![Request::ChangeRecent; 8]].concat(),
     };
+    if table.is_indexed() {
+        requests.extend([Request::ReadIndex, Request::ReadView]);
+    }
     requests.extend([Request::Update; 20]);
     requests.push(Request::Delete);
     if table.usage != Usage::Followed {

@@ -42,6 +42,8 @@ pub(super) struct Table {
     pub(super) name: String,
     pub(super) usage: Usage,
     pub(super) mode: &'static str,
+    /// Whether its rows have no text, so that their blocks are packed.
+    pub(super) is_narrow: bool,
     pub(super) history: Mutex<TableHistory>,
     /// The requests of the clients share this lock.
     turns: RwLock<()>,
@@ -82,18 +84,24 @@ impl Table {
         for usage in [Usage::Scratch, Usage::Followed] {
             tables.push(table(usage, *random.of_these(&MODES)));
         }
+        for usage in [Usage::Archive, Usage::Busy] {
+            let wide = table(usage, *random.of_these(&MODES));
+            tables.push(Self { name: format!("narrow_{}", wide.name), is_narrow: true, ..wide });
+        }
         random.shuffle(&mut tables);
         tables
     }
 
     fn new(name: String, usage: Usage, mode: &'static str, history: TableHistory) -> Self {
         let history = Mutex::new(history);
-        Self { name, usage, mode, history, turns: RwLock::default(), acknowledged: 0.into() }
+        let turns = RwLock::default();
+        Self { name, usage, mode, is_narrow: false, history, turns, acknowledged: 0.into() }
     }
 
     /// Returns the model of a restored copy, which has the writes so far.
     pub(super) fn copy_as(&self, name: &str) -> Self {
-        Self::new(name.to_owned(), self.usage, self.mode, self.history.lock().clone())
+        let copy = Self::new(name.to_owned(), self.usage, self.mode, self.history.lock().clone());
+        Self { is_narrow: self.is_narrow, ..copy }
     }
 
     /// Returns the keys that the clients write again and again.
@@ -118,7 +126,7 @@ impl Table {
 
     /// Whether the table has an index and a materialized view.
     pub(super) fn is_indexed(&self) -> bool {
-        matches!(self.usage, Usage::Archive | Usage::Busy)
+        matches!(self.usage, Usage::Archive | Usage::Busy) && !self.is_narrow
     }
 
     /// Returns the statements that create whatever is missing of the table, its index and its view.
@@ -251,10 +259,14 @@ impl Table {
         Ok(found)
     }
 
-    /// Returns a text of up to 2 kB, or a short one for a table with a change log.
+    /// Returns a text of up to 2 kB, a short one for a table with a change log, and an empty one
+    /// for a narrow table.
     pub(super) fn pad(&self, value: i64) -> String {
-        let repeats_max =
-            if matches!(self.usage, Usage::Series | Usage::Followed) { 3 } else { 127 };
+        let repeats_max = match self.usage {
+            _ if self.is_narrow => 1,
+            Usage::Series | Usage::Followed => 3,
+            _ => 127,
+        };
         value.to_string().repeat(usize::try_from(value % repeats_max).unwrap_or(0))
     }
 }

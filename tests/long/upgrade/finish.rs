@@ -1,4 +1,5 @@
-//! The end of an upgrade: the metadata changes its format, and no node can go back.
+//! The end of an upgrade: the metadata and the data directories change their formats, the nodes
+//! begin to pack blocks, and none can go back.
 
 use std::net::SocketAddr;
 use std::thread;
@@ -6,11 +7,13 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use harness::cluster::settle;
-use harness::{Cluster, place};
+use harness::damage::Kind;
+use harness::{Cluster, Node, place, remains};
 use scylla::client::session_builder::SessionBuilder;
 use tokio::runtime::Builder;
 
 use super::{PREVIOUS, cluster_of, released, restart_with, start_and_wait};
+use crate::packed::{self, points};
 
 /// What `starling status` says until the last node is upgraded.
 const UNFINISHED: &str = "the upgrade is unfinished";
@@ -19,7 +22,10 @@ const UNFINISHED: &str = "the upgrade is unfinished";
 const NO_WAY_BACK: &str = "runs 0.1.7, but all members of this cluster have run 0.1.8";
 
 /// What the previous release says about the directory of an upgraded cluster.
-const UNREADABLE: &str = "cluster metadata of format 13, this release reads up to 12";
+const UNREADABLE: &str = "the data directory has format 2";
+
+/// The name of the codec, without which RocksDB opens no `SSTable` that has it in its properties.
+const CODEC: &str = "StarlingColumns1";
 
 /// A node checks about once a second whether the upgrade can finish.
 const SEVERAL_CHECKS: Duration = Duration::from_secs(4);
@@ -80,25 +86,39 @@ fn a_stopped_node_can_go_back_but_none_after_all_have_run_this_release_together(
     let mut cluster = builder.start_first(3)?;
     cluster.define_app(3, &DEFINITIONS)?;
     cluster.node(0).client()?.run("INSERT INTO app.t (k, v) VALUES (1, 2)")?;
+    points::define(&cluster)?;
     (0..2).try_for_each(|node| restart_with(&mut cluster, node, &current))?;
+    points::write(cluster.node(1), 0)?;
+    packed::flush(&cluster, 1)?;
 
     // The first node has then seen this release on every member, but never on all at once.
     cluster.node(1).stop()?;
     restart_with(&mut cluster, 2, &current)?;
     thread::sleep(SEVERAL_CHECKS);
+    cluster.nodes()[..3].iter().try_for_each(expect_old_format)?;
     cluster.node(1).replace_program(previous.clone());
     start_and_wait(&mut cluster, 1)?;
+    points::expect_all(cluster.node(1), "app", 0..1)?;
     thread::sleep(SEVERAL_CHECKS);
     ensure!(cluster.command(0, &["status"])?.contains(UNFINISHED));
 
     restart_with(&mut cluster, 1, &current)?;
     wait_finished(&cluster)?;
+    cluster.running().try_for_each(packed::wait_packing)?;
+    points::write(cluster.node(1), 1)?;
+    packed::flush(&cluster, 1)?;
     cluster.node(1).stop()?;
+    let data = cluster.node(1).data_dir();
+    packed::expect_packed(&data, 1)?;
+    remains::expect_all(&Kind::Table.files(&data)?, &[CODEC.to_owned()])?;
+    let files = packed::files(&data)?;
     cluster.node(1).replace_program(previous);
     cluster.node(1).start()?;
     cluster.node(1).expect_exit(UNREADABLE, 1)?;
+    ensure!(packed::files(&data)? == files, "the refused start has changed a file");
     cluster.node(1).replace_program(current.clone());
     start_and_wait(&mut cluster, 1)?;
+    points::expect_all(cluster.node(1), "app", 0..2)?;
 
     cluster.node(3).start()?;
     cluster.node(3).wait_logged(NO_WAY_BACK)?;
@@ -127,6 +147,19 @@ fn a_lone_node_is_upgraded_when_it_is_ready_and_restores_backups_of_both_formats
         assert_eq!(client.rows("SELECT n FROM app.hits")?.shown()?, ["2"], "{name}");
     }
     cluster.finish()
+}
+
+/// Checks that the previous release could open the directory of a node with flushed points.
+fn expect_old_format(node: &Node) -> Result<()> {
+    let data = node.data_dir();
+    assert_eq!(packed::directory_format(&data)?, 1);
+    let found = remains::search(&[data], &[CODEC.to_owned(), points::marker(0, 0, 0)])?;
+    let is_in_table = |value: &str| {
+        let mut files = found.get(value).into_iter().flatten();
+        files.any(|file| file.extension().is_some_and(|extension| extension == "sst"))
+    };
+    ensure!(is_in_table(&points::marker(0, 0, 0)) && !is_in_table(CODEC), "{found:#?}");
+    Ok(())
 }
 
 fn wait_finished(cluster: &Cluster) -> Result<()> {

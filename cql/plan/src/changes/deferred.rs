@@ -191,7 +191,7 @@ fn replace_value(item: &mut Item, column: u32, value: Option<Bytes>) {
         Item::Versioned { write, .. } => &mut write.change,
         Item::Ranges { .. } | Item::Removal { .. } => return,
     };
-    if let Change::Cells(cells) = change
+    if let Some(cells) = change.as_cells_mut()
         && let Some((_, edit)) = cells.edits.iter_mut().find(|(id, _)| *id == column)
     {
         *edit = CellEdit::Value(value);

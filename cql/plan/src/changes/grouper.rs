@@ -15,8 +15,13 @@ use types::Consistency;
 use super::Item;
 use crate::remove::Removal;
 
+/// The first partition gets room for at most this many changes in advance.
+const RESERVED_MAX: usize = 256;
+
 #[derive(Debug, Default)]
 pub(super) struct PartitionGrouper {
+    /// The room that the next new partition gets.
+    reserved: usize,
     /// The index in `partitions` by keyspace, token and partition key.
     places: BTreeMap<(String, Token, Vec<u8>), usize>,
     /// The result of the last lookup. Most changes follow one of the same partition.
@@ -27,7 +32,6 @@ pub(super) struct PartitionGrouper {
 }
 
 #[derive(Debug)]
-#[expect(clippy::large_enum_variant, reason = "boxing would cost an allocation for each row")]
 enum Grouped {
     Versioned(RowChange),
     /// The merged cells or range tombstones for one key of an LWW table.
@@ -40,6 +44,11 @@ enum Grouped {
 }
 
 impl PartitionGrouper {
+    /// Creates a grouper for about `changes` changes, which usually all have one partition.
+    pub(super) fn with_capacity(changes: usize) -> Self {
+        Self { reserved: changes.min(RESERVED_MAX), ..Self::default() }
+    }
+
     pub(super) fn add(&mut self, item: Item) {
         match item {
             Item::Versioned { table, key, write, reads_first } => {
@@ -102,7 +111,8 @@ impl PartitionGrouper {
         }
         let name = (table.keyspace.clone(), key.token(), key.partition_key());
         let at = *self.places.entry(name).or_insert_with(|| {
-            self.partitions.push((key.token(), Vec::new()));
+            let changes = Vec::with_capacity(std::mem::take(&mut self.reserved));
+            self.partitions.push((key.token(), changes));
             self.partitions.len() - 1
         });
         self.last = Some((key.partition(), at));

@@ -31,7 +31,7 @@ impl Sent {
             origin: self.origin,
             ..CellWrite::new(RowEdit::Update, false)
         };
-        let write = Write { limits, ..Write::blind(Change::Cells(Box::new(cells)), 1) };
+        let write = Write { limits, ..Write::blind(Change::from(cells), 1) };
         stamp(Some(row), &write, &mut minter(self.replica as u128 + 1))
     }
 

@@ -90,7 +90,7 @@ fn statement(kind: u8, number: usize) -> CellWrite {
 fn after(row: &Siblings, store: u128, cells: CellWrite, origin: (u64, i64, i64)) -> Siblings {
     let (client, timestamp_us, arrived_us) = origin;
     let origin = Some(Origin { client: ClientId(client), timestamp_us, arrived_us, clock: None });
-    let change = Change::Cells(Box::new(CellWrite { origin, ..cells }));
+    let change = Change::from(CellWrite { origin, ..cells });
     let write = Write::blind(change, arrived_us);
     stamp(Some(row), &write, &mut minter(store)).unwrap().row
 }

@@ -54,7 +54,7 @@ fn write() -> impl Strategy<Value = Write> {
         let new = CellWrite::new(row, true);
         let cells =
             CellWrite { edits, expiry, has_context, origin, replaceable: Replaceable::All, ..new };
-        Write { now: 4, ..Write::blind(Change::Cells(Box::new(cells)), write_time) }
+        Write { now: 4, ..Write::blind(Change::from(cells), write_time) }
     })
 }
 
@@ -103,7 +103,7 @@ proptest! {
     ) {
         let mut rows = [(); 3].map(|()| Siblings::default());
         for (mut write, at, other, kind) in steps {
-            let Change::Cells(cells) = &mut write.change else { unreachable!() };
+            let Some(cells) = write.change.as_cells_mut() else { unreachable!() };
             match kind {
                 0 => cells.found = Some(rows[other].clone()),
                 1 => cells.replaceable = Replaceable::Covered(rows[other].vector().clone()),
@@ -162,7 +162,7 @@ fn adding(keys: Range<usize>) -> Write {
     };
     let edits = keys.map(element).collect();
     let cells = CellWrite { edits, ..CellWrite::new(RowEdit::Update, false) };
-    Write::blind(Change::Cells(Box::new(cells)), 1)
+    Write::blind(Change::from(cells), 1)
 }
 
 fn set_of(len: usize) -> Bytes {
@@ -193,5 +193,5 @@ fn the_allocations_of_a_small_change_do_not_depend_on_the_row() {
         });
         (stamping.count_total, merging.count_total)
     });
-    assert_eq!(counts, [(13, 4); 2]);
+    assert_eq!(counts, [(12, 4); 2]);
 }

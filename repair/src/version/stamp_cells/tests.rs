@@ -37,7 +37,7 @@ fn entry(key: &'static str, value: Option<&'static str>) -> (u32, CellEdit) {
 }
 
 fn write(cells: CellWrite, write_time: i64) -> Write {
-    Write::blind(Change::Cells(Box::new(cells)), write_time)
+    Write::blind(Change::from(cells), write_time)
 }
 
 fn with_context(cells: CellWrite, context: &VersionVector) -> Write {

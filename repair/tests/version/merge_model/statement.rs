@@ -81,6 +81,6 @@ impl Statement {
         cells
             .edits
             .extend((self.delta != 0).then_some((COUNTER, CellEdit::Add(self.delta.into()))));
-        Write::blind(Change::Cells(Box::new(cells)), time)
+        Write::blind(Change::from(cells), time)
     }
 }

@@ -1,6 +1,5 @@
 //! The planted bugs of the coordinator that need code of their own. See [`crate::faults`].
 
-use repair::version::Change;
 use ring::Tally;
 use schema::{PartitionWrite, ReplicaMutation};
 
@@ -24,7 +23,7 @@ impl Coordinator {
         plant!(self.faults, OrderByArrival, {
             for change in &mut write.changes {
                 if let ReplicaMutation::Versioned { write, .. } = &mut change.change
-                    && let Change::Cells(cells) = &mut write.change
+                    && let Some(cells) = write.change.as_cells_mut()
                 {
                     cells.origin = None;
                 }

@@ -360,7 +360,7 @@ async fn a_write_that_times_out_in_the_commit_queue_is_not_stamped() {
     confirming.await.unwrap();
     let change = restarted.write().changes.remove(0).change;
     let next = restarted.coordinator.replica.write(vec![change], &[]).await.unwrap();
-    assert_eq!(next.stamped[0].row.versions().len(), 1);
+    assert_eq!(Siblings::decode(&next.rows[0].1).unwrap().versions().len(), 1);
 }
 
 /// A coordinator that is itself a stand-in must ignore the hint window. Without the hint, it would

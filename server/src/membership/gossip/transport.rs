@@ -3,6 +3,9 @@
 //! Chitchat takes its seed addresses at startup and never updates them. Node addresses can change,
 //! for example when a container restarts. Chitchat is therefore given one placeholder address.
 //! Messages sent to it go to the last known address of a seed or member, in round-robin order.
+//!
+//! An exchange has three messages. Heartbeats travel in the first two. The third has only the keys
+//! that the peer lacks, and is not sent if there are none.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -76,7 +79,7 @@ impl InternodeSocket {
 impl Socket for InternodeSocket {
     async fn send(&mut self, to: SocketAddr, message: ChitchatMessage) -> anyhow::Result<()> {
         let to = if to == ANY_CONTACT { self.somebody() } else { Some(to) };
-        if let Some(to) = to {
+        if let Some(to) = to.filter(|_| !is_empty_ack(&message)) {
             let body = Body::from_iter([Bytes::from(message.serialize_to_vec())]);
             self.pool.cast(to, Class::Gossip, PeerRequest::Gossip, body, PROBE_WAIT);
         }
@@ -94,6 +97,44 @@ impl Socket for InternodeSocket {
                 }
                 None => std::future::pending().await,
             }
+        }
+    }
+}
+
+/// Chitchat exposes a delta only by its encoding. An empty one is just the byte that ends it.
+fn is_empty_ack(message: &ChitchatMessage) -> bool {
+    matches!(message, ChitchatMessage::Ack { delta } if delta.serialized_len() == 1)
+}
+
+#[cfg(test)]
+mod tests {
+    use chitchat::transport::ChannelTransport;
+
+    use super::super::start;
+    use super::super::tests::options;
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn an_ack_is_empty_only_if_the_peer_has_all_keys() {
+        let transport = ChannelTransport::default();
+        let cluster = Arc::new(Cluster::new(options(1).host));
+        let node = start(&options(1), transport.clone(), &cluster).await.unwrap();
+        let mut peer = transport.open(options(2).address).await.unwrap();
+        for has_new_key in [false, true, false] {
+            node.gossip(options(2).address).unwrap();
+            let (from, syn) = peer.recv().await.unwrap();
+            assert!(!is_empty_ack(&syn));
+            let ChitchatMessage::Syn { digest, .. } = syn else { panic!("{syn:?}") };
+            if has_new_key {
+                node.with_chitchat(|chitchat| chitchat.self_node_state().set("k", "")).await;
+            }
+            // The peer claims to know all that the node knew when it began the exchange.
+            let delta = Deserializable::deserialize(&mut &[0][..]).unwrap();
+            let syn_ack = ChitchatMessage::SynAck { digest, delta };
+            assert!(!is_empty_ack(&syn_ack));
+            peer.send(from, syn_ack).await.unwrap();
+            let (_, ack) = peer.recv().await.unwrap();
+            assert_eq!(is_empty_ack(&ack), !has_new_key, "{ack:?}");
         }
     }
 }

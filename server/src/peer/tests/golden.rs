@@ -361,6 +361,6 @@ fn writes_to_merge_tables_keep_their_bytes() {
         idempotency_key: Some(IdempotencyKey { store: StoreId(5), issued_us: 3, nonce: 7 }),
         ..CellWrite::new(RowEdit::Delete, true)
     };
-    let bytes = postcard::to_stdvec(&Change::Cells(Box::new(write)));
+    let bytes = postcard::to_stdvec(&Change::from(write));
     assert_eq!(bytes, Ok(vec![4, 2, 1, 9, 1, 1, 0, 1, 1, 5, 6, 7]));
 }

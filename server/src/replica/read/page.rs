@@ -14,7 +14,8 @@ use crate::row_list::RowList;
 /// A page ends with the row that takes it over this size.
 pub(super) const PAGE_BYTES_MAX: usize = 4 << 20;
 
-/// The initial capacity of a page's buffer. It fits a typical slice of a CQL partition.
+/// The room that a page's buffer gains with its second row. It fits a typical slice of a CQL
+/// partition. Until then the buffer has no spare capacity.
 const BUFFER_BYTES: usize = 4 << 10;
 
 /// BLAKE3 hashes this many bytes in parallel if it gets them in one call. They fit the CPU's cache.
@@ -146,8 +147,8 @@ impl From<&ReplicaPage> for EncodedPage {
 impl PageBuilder {
     /// Appends a row in its stored encoding.
     pub(in crate::replica) fn push(&mut self, key: &[u8], row: &[u8]) {
-        if self.len == 0 {
-            self.rows = RowList::with_capacity(BUFFER_BYTES);
+        if self.len == 1 {
+            self.rows.reserve(BUFFER_BYTES);
         }
         self.last_at = self.rows.len();
         self.rows.push(key, row);

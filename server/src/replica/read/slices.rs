@@ -137,7 +137,7 @@ impl Reader<'_> {
 /// A round holds many small pages, whose spare capacity the memory budget would miss.
 fn finish(page: PageBuilder) -> Arc<EncodedPage> {
     let mut page = page.finish();
-    if page.rows().len() < LARGE_BYTES {
+    if page.row_count() > 1 && page.rows().len() < LARGE_BYTES {
         page.shrink();
     }
     Arc::new(page)

@@ -1,17 +1,19 @@
 //! Merges rows from other replicas into the local store.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use repair::cells::{self, Kind, kind_of};
 use repair::changes::Cause;
 use repair::forecast::Garbage;
-use repair::version::{ActorRule, EncodedRow, Minter, SafeRule, Skipped, apply};
+use repair::version::{
+    ActorRule, EncodedRow, Minter, SafeRule, Skipped, VersionVector, adopts, apply,
+};
 use ring::HostId;
 use schema::{RowKey, removes_only};
 use tokio::sync::oneshot;
 
+use super::row_slots::RowSlots;
 use super::stamp::{Epochs, NewRow};
 use crate::faults::plant;
 use crate::replica::change_log::log_row;
@@ -84,20 +86,20 @@ impl<R: ActorRule + Send + 'static> Mutation for Apply<R> {
         txn.charge_rows(rows.len());
         let hinted = if missed.is_empty() { &[][..] } else { &rows[..] };
         let keys: Vec<Bytes> = hinted.iter().map(|row| row.key().clone()).collect();
-        let mut merged: BTreeMap<RowKey, NewRow> = BTreeMap::new();
+        let mut merged = RowSlots::<(&RowKey, NewRow)>::of(keys_to_read(&rows));
         let mut logged = Vec::new();
         // One seek may show that no row exists, which saves a read of each.
         let are_new = txn.are_absent(keys_to_read(&rows));
-        for incoming in &rows {
-            let IncomingRow::Siblings { key, row } = incoming else { continue };
+        for (nth, (key, row)) in rows.iter().filter_map(IncomingRow::as_siblings).enumerate() {
             // A message may have a key twice, and the first result is not in the batch yet.
-            let local = match merged.get(key) {
-                Some(row) => Local { row: Some(row.encoded.clone()), is_damaged: false },
+            let slot = merged.slot(nth);
+            let local = match &*slot {
+                Some((_, row)) => Local { row: Some(row.encoded.clone()), is_damaged: false },
                 None if are_new => Local { row: None, is_damaged: false },
                 None => local_row(txn, key, &counters)?,
             };
             let mut changed = merge(txn, key, &local, row, &rule, &counters)?;
-            if changed.is_none() && !merged.contains_key(key) {
+            if changed.is_none() && slot.is_none() {
                 // The row cache may hold a row that is no longer on disk.
                 let stored = stored_row(txn, key, &counters)?;
                 if stored.row != local.row {
@@ -108,12 +110,12 @@ impl<R: ActorRule + Send + 'static> Mutation for Apply<R> {
                 logged.push((key.clone(), row.as_bytes().clone(), changed.is_some()));
             }
             if let Some(row) = changed {
-                merged.insert(key.clone(), row);
+                *slot = Some((key, row));
             }
         }
         // Nothing can fail after this point, so the mutation is atomic.
-        for (key, row) in merged {
-            row.put(txn, key, &counters);
+        for (key, row) in merged.into_values() {
+            row.put(txn, key.clone(), &counters);
         }
         for (key, encoded, is_changed) in logged {
             log_row(txn, cause, key.as_ref(), &encoded, is_changed);
@@ -134,7 +136,7 @@ impl<R: ActorRule + Send + 'static> Mutation for Apply<R> {
 
 /// Returns the keys whose local rows a merge needs.
 fn keys_to_read(rows: &[IncomingRow]) -> impl Iterator<Item = &Bytes> {
-    rows.iter().filter(|row| matches!(row, IncomingRow::Siblings { .. })).map(IncomingRow::key)
+    rows.iter().filter_map(IncomingRow::as_siblings).map(|(key, _)| key.as_bytes())
 }
 
 /// Merges `incoming` into the local row. Returns `None` if that changes nothing.
@@ -146,6 +148,13 @@ fn merge<R: ActorRule>(
     rule: &R,
     counters: &ReplicaCounters,
 ) -> Result<Option<NewRow>, WriteFailure> {
+    let store = txn.writer_id();
+    if local.row.is_none() && !local.is_damaged {
+        let vector = incoming.vector();
+        if adopts(&vector, store, rule) {
+            return Ok(Some(as_received(incoming, &vector)));
+        }
+    }
     // Cells that the merge cannot affect stay encoded.
     let parts = Skipped::for_merge(local.row.as_ref(), incoming);
     let (own, theirs, skipped) = match &parts {
@@ -155,7 +164,6 @@ fn merge<R: ActorRule>(
             return merge(txn, key, &damaged_row(key, counters, error), incoming, rule, counters);
         }
     };
-    let store = txn.writer_id();
     let mut minter = Minter { store, epochs: Epochs::of(txn), rule };
     let applied = apply(own.as_ref(), theirs, local.is_damaged, &mut minter);
     if let Some(error) = minter.epochs.failure {
@@ -179,9 +187,13 @@ fn merge<R: ActorRule>(
         return Ok(Some(NewRow::of(&row, skipped)));
     }
     // This is the usual case, and it needs no new encoding.
+    Ok(Some(as_received(incoming, row.vector())))
+}
+
+/// Returns `incoming`, whose version vector is `vector`, as the row to store.
+fn as_received(incoming: &EncodedRow, vector: &VersionVector) -> NewRow {
     let encoded = incoming.as_bytes().clone();
-    let garbage = incoming.garbage();
-    Ok(Some(NewRow { encoded, garbage, has_long_vector: row.vector().is_long() }))
+    NewRow { encoded, garbage: incoming.garbage(), has_long_vector: vector.is_long() }
 }
 
 impl IncomingRow {
@@ -212,6 +224,13 @@ impl IncomingRow {
         match self {
             Self::Siblings { row, .. } => row.garbage(),
             Self::Cells { garbage, .. } => *garbage,
+        }
+    }
+
+    fn as_siblings(&self) -> Option<(&RowKey, &EncodedRow)> {
+        match self {
+            Self::Siblings { key, row } => Some((key, row)),
+            Self::Cells { .. } => None,
         }
     }
 
@@ -300,10 +319,12 @@ impl Replica {
         plant!(self.faults, RangeTakesStatic, rows.extend(static_row_tombstones(&rows)));
         // A peer that has not purged yet would otherwise bring the garbage back.
         self.recent_purges.strip(&mut rows);
-        let rows = rows.into_iter().map(|(key, value)| IncomingRow::read(key, value));
-        let rows = rows.collect::<Result<Vec<_>, _>>()?;
+        let mut checked = Vec::with_capacity(rows.len());
+        for (key, value) in rows {
+            checked.push(IncomingRow::read(key, value)?);
+        }
         let missed = missed.into();
         let counters = Arc::clone(&self.counters);
-        Ok(Some(Apply { rows, cause, missed, rule: Rule(self.faults), counters }))
+        Ok(Some(Apply { rows: checked, cause, missed, rule: Rule(self.faults), counters }))
     }
 }

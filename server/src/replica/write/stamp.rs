@@ -1,22 +1,23 @@
 //! Executes a client's write to one CQL partition: stamps rows of siblings and merge tables with
 //! new dots, and merges LWW cells unchanged.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use repair::changes::Cause;
 use repair::forecast::Garbage;
 use repair::version::{
-    ActorRule, CellWrite, Change, Dot, EpochSource, Minter, RewrittenBytes, RowEdit, SafeRule,
-    Siblings, Skipped, Stamped, Write, WriteWarning, stamp_after,
+    ActorRule, CellWrite, Dot, EpochSource, Minter, RewrittenBytes, RowEdit, SafeRule, Siblings,
+    Skipped, Stamped, Write, WriteWarning, stamp_after,
 };
 use ring::HostId;
 use schema::{ReplicaMutation, RowKey};
+use smallvec::SmallVec;
 
 use super::large_tables::{LargeTables, table_of};
 use super::range_deletes::RangeDeletes;
 use super::receipts::Receipt;
+use super::row_slots::RowSlots;
 use crate::faults::plant;
 use crate::replica::change_log::log_row;
 use crate::replica::faults::{Rule, with_stamp_bugs, without_found_cells};
@@ -52,8 +53,7 @@ pub type StampCheck = Box<dyn FnOnce() -> bool + Send>;
 /// The result of a write on the replica that stamped it.
 #[derive(Debug, PartialEq)]
 pub struct StampedRows {
-    /// The results of the versioned changes, in order. If a row was changed several times, only
-    /// the last result holds the row. It lacks the [skipped](Skipped) cells.
+    /// The results of the versioned changes, in order. They lack their rows, which are in `rows`.
     pub stamped: Vec<Stamped>,
     /// The keys and encoded values that the other replicas must merge. A row that was stamped more
     /// than once appears only in its final state, which includes all changes.
@@ -126,10 +126,15 @@ impl<R: ActorRule + Send + 'static> Mutation for Stamp<R> {
         let Self { changes, missed, rule, counters, range_deletes, .. } = self;
         txn.charge_rows(changes.len());
         let keys: Vec<_> = hinted_keys(&changes, &missed);
-        let stamped = Vec::with_capacity(changes.len());
-        // One seek may show that no row exists, which saves a read of each.
-        let are_new = txn.are_absent(keys_to_read(&changes));
-        let mut stamping = Stamping { stamped, size, are_new, ..Stamping::default() };
+        let mut stamping = Stamping {
+            rows: RowSlots::of(keys_to_read(&changes)),
+            stamped: Vec::with_capacity(changes.len()),
+            rewritten: RewrittenBytes::default(),
+            size,
+            // One seek may show that no row exists, which saves a read of each.
+            are_new: txn.are_absent(keys_to_read(&changes)),
+            receipts: Vec::new(),
+        };
         let mut operands = Vec::new();
         for change in changes {
             match change {
@@ -141,10 +146,10 @@ impl<R: ActorRule + Send + 'static> Mutation for Stamp<R> {
                     });
                     // A later range delete of this client may have run first. It must still win.
                     let (is_overtaken, warnings) = range_deletes.overtake(&key, &write);
-                    if is_overtaken && let Change::Cells(cells) = &mut write.change {
+                    if is_overtaken && let Some(cells) = write.change.as_cells_mut() {
                         // The later statements of a batch need the row that was read.
                         let found = cells.found.take();
-                        **cells = CellWrite { found, ..CellWrite::new(RowEdit::Update, false) };
+                        *cells = CellWrite { found, ..CellWrite::new(RowEdit::Update, false) };
                     }
                     stamping.stamp(txn, key, &mut write, &rule, &counters)?;
                     if let Some(stamped) = stamping.stamped.last_mut() {
@@ -154,9 +159,10 @@ impl<R: ActorRule + Send + 'static> Mutation for Stamp<R> {
             }
         }
         // Nothing can fail after this point, so the mutation is atomic.
-        let mut rows = Vec::with_capacity(stamping.rows.len() + operands.len());
-        let last_results = stamping.rows.values().map(|row| row.result_index).collect();
-        for (key, StampedRow { row, changed, .. }) in stamping.rows {
+        let mut rows = Vec::with_capacity(stamping.stamped.len() + operands.len());
+        let mut last_results = Vec::with_capacity(stamping.stamped.len());
+        for StampedRow { key, row, changed, result_index, .. } in stamping.rows.into_values() {
+            last_results.push(result_index);
             // An unchanged row is sent too, because the other replicas may lack it.
             rows.push((key.as_bytes().clone(), row.encoded.clone()));
             if changed {
@@ -201,10 +207,9 @@ fn hinted_keys(changes: &[ReplicaMutation], missed: &[HostId]) -> Vec<Bytes> {
 }
 
 /// The versioned changes of a write that have been stamped so far.
-#[derive(Default)]
 struct Stamping {
-    /// The changed rows. The map is ordered so that the batch is deterministic.
-    rows: BTreeMap<RowKey, StampedRow>,
+    /// The changed rows. A change has the same index here as in `stamped`.
+    rows: RowSlots<StampedRow>,
     stamped: Vec<Stamped>,
     rewritten: RewrittenBytes,
     size: RowsSize,
@@ -247,10 +252,11 @@ impl RowsSize {
 
 /// A row and the dots that the write has minted for it.
 struct StampedRow {
+    key: RowKey,
     row: NewRow,
     /// Whether the row was stored, or the write has created it.
     exists: bool,
-    own_dots: Vec<Dot>,
+    own_dots: SmallVec<[Dot; 1]>,
     changed: bool,
     /// The index of its last result in [`Stamping::stamped`].
     result_index: usize,
@@ -260,7 +266,7 @@ struct StampedRow {
 #[derive(Default)]
 struct BaseRow {
     stored: Option<Bytes>,
-    own_dots: Vec<Dot>,
+    own_dots: SmallVec<[Dot; 1]>,
     changed: bool,
     /// The index of the result of the previous change to this row.
     earlier_result: Option<usize>,
@@ -321,21 +327,20 @@ impl Stamping {
         // Each change encodes its row again, so a batch's total work needs a limit.
         self.rewritten.count_parts(write, &stamped, &skipped).map_err(WriteFailure::Row)?;
         if let Some(index) = earlier_result {
-            // Free the intermediate row. Its warning moves to this result if siblings remain.
-            let earlier = &mut self.stamped[index];
-            earlier.row = Siblings::default();
-            let was_crowded = std::mem::take(&mut earlier.is_crowded);
+            // The warning about the intermediate row moves to this result if siblings remain.
+            let was_crowded = std::mem::take(&mut self.stamped[index].is_crowded);
             stamped.is_crowded |= was_crowded && stamped.row.versions().len() > 1;
         }
 
         // The next change to this row has these dots in its context, so a batch does not conflict
         // with itself.
         own_dots.extend(stamped.dot);
-        let row = NewRow::of(&stamped.row, &skipped);
+        let row = NewRow::of(&std::mem::take(&mut stamped.row), &skipped);
         let changed = changed || stamped.changed;
         let exists = changed || stored.is_some();
         let result_index = self.stamped.len();
-        self.rows.insert(key, StampedRow { row, exists, own_dots, changed, result_index });
+        *self.rows.slot(result_index) =
+            Some(StampedRow { key, row, exists, own_dots, changed, result_index });
         self.stamped.push(stamped);
         Ok(())
     }
@@ -347,7 +352,7 @@ impl Stamping {
         key: &RowKey,
         counters: &ReplicaCounters,
     ) -> Result<BaseRow, WriteFailure> {
-        if let Some(earlier) = self.rows.remove(key) {
+        if let Some(earlier) = self.rows.slot(self.stamped.len()).take() {
             return Ok(BaseRow {
                 stored: earlier.exists.then_some(earlier.row.encoded),
                 own_dots: earlier.own_dots,

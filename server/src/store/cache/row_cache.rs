@@ -2,7 +2,8 @@
 //!
 //! An engine read searches the memtable and merges the row's operands, whereas a cache hit is one
 //! lookup. A merge into a recently read row is folded into the cached value, so that the next read
-//! finds one value and not a chain of operands.
+//! finds one value and not a chain of operands. If the row is too large for that, its entry keeps
+//! one operand, and the next read merges it.
 //!
 //! ```text
 //! get     hit ─> return          miss ─> engine ─> cache, unless a commit intervened
@@ -14,7 +15,7 @@
 //!
 //! Invariant: reads of a row are monotonic. Once a commit may be visible, no reader gets the
 //! previous value. Anti-entropy and repair bypass the cache with [`Engine::get_stored`]. The cache
-//! is limited to its configured size, and never holds rows larger than [`ROW_BYTES_MAX`].
+//! is limited to its configured size, and never holds rows larger than [`LARGE_BYTES_MAX`].
 
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::sync::Arc;
@@ -35,9 +36,14 @@ use crate::store::engine::{
     Batch, Durability, Engine, EngineError, Family, Maintenance, RowSnapshot, RowSpan, SortedFile,
     SortedRows, StoreOp, Tier, Visitor,
 };
+use crate::store::merge::merge;
 
-/// Larger rows are not cached.
-const ROW_BYTES_MAX: usize = 8 << 10;
+/// A larger row is *large*: only a read adds it to the cache, and a merge evicts it.
+const SMALL_BYTES_MAX: usize = 8 << 10;
+
+/// A large row is cached only up to this size, and only if a shard can hold this many of them.
+const LARGE_BYTES_MAX: usize = 256 << 10;
+const LARGE_ROWS_MIN: usize = 16;
 
 /// Merges are not folded into larger rows, because each would write the whole row to the WAL.
 const JOINED_BYTES_MAX: usize = 1 << 10;
@@ -59,6 +65,8 @@ pub struct RowCache {
     engine: Arc<dyn Engine>,
     shards: [Mutex<Shard>; SHARDS],
     shard_bytes_max: usize,
+    /// Larger rows are not cached.
+    row_bytes_max: usize,
     hash_seed: u64,
     shared_seed: SharedSeed,
     hits: AtomicU64,
@@ -89,9 +97,11 @@ struct Shard {
 
 struct Entry {
     hash: u64,
-    /// The key and then the value, so that a hit finds both in adjacent memory.
+    /// The key, the value and then the operand, so that a hit finds them in adjacent memory.
     data: Bytes,
     key_len: usize,
+    /// The length of an operand that is committed but not yet merged into the value, or 0.
+    operand_len: usize,
     /// Whether the row exists.
     has_value: bool,
     /// Whether it was read since it was last written.
@@ -107,8 +117,40 @@ impl Entry {
         self.hash == hash && self.data[..self.key_len] == *key
     }
 
-    fn value(&self) -> Option<Bytes> {
+    /// Returns the row, after merging the operand into it as the engine would.
+    fn value(&mut self) -> Option<Bytes> {
+        if self.operand_len > 0 {
+            let (key, rest) = self.data.split_at(self.key_len);
+            let (value, operand) = rest.split_at(rest.len() - self.operand_len);
+            self.data = [key, &merge(Some(value), &[operand]).value].concat().into();
+            self.operand_len = 0;
+        }
         self.has_value.then(|| self.data.slice(self.key_len..))
+    }
+
+    /// Applies a committed change. Returns `false` if the entry must be evicted instead.
+    fn apply(&mut self, key: &[u8], change: &StoreOp, row_bytes_max: usize) -> bool {
+        let added = change.bytes().len();
+        let fits = match change {
+            StoreOp::Put(_) if self.has_value => added <= row_bytes_max,
+            // Many writes look for their row first. That does not show that anybody will read it.
+            StoreOp::Put(_) => added <= SMALL_BYTES_MAX,
+            StoreOp::Merge(_) => {
+                let is_small = self.data.len() - self.key_len + added <= SMALL_BYTES_MAX;
+                self.has_value && self.operand_len == 0 && added > 0 && is_small
+            }
+            StoreOp::Delete => true,
+        };
+        if fits {
+            (self.data, self.operand_len) = match change {
+                StoreOp::Put(value) => (entry_data(key, Some(value)), 0),
+                StoreOp::Merge(operand) => (entry_data(&self.data, Some(operand)), added),
+                StoreOp::Delete => (entry_data(key, None), 0),
+            };
+            self.has_value = *change != StoreOp::Delete;
+            self.is_read = false;
+        }
+        fits
     }
 
     fn bytes(&self) -> usize {
@@ -165,9 +207,17 @@ impl Shard {
     fn count_used(&mut self, bytes: usize, bytes_max: usize) {
         self.used_bytes += bytes;
         if self.used_bytes > bytes_max / 2 {
-            self.rows.retain(|entry| entry.round == self.round);
+            // A hit ends no generation, so more than half of the shard may have been used.
+            let kept_bytes_max = bytes_max / 2 + bytes;
+            self.kept_bytes = 0;
+            self.rows.retain(|entry| {
+                let fits = self.kept_bytes + entry.bytes() <= kept_bytes_max;
+                let is_kept = fits && entry.round == self.round;
+                self.kept_bytes += if is_kept { entry.bytes() } else { 0 };
+                is_kept
+            });
             self.round = self.round.wrapping_add(1);
-            self.kept_bytes = std::mem::take(&mut self.used_bytes);
+            self.used_bytes = 0;
         }
     }
 
@@ -184,10 +234,13 @@ impl RowCache {
     pub fn before(engine: Arc<dyn Engine>, bytes_max: usize, faults: Faults) -> Self {
         // The simulation can replay the standard library's seeds, but not those of foldhash.
         let seeds = RandomState::new();
+        let shard_bytes_max = bytes_max / SHARDS;
         Self {
             engine,
             shards: std::array::from_fn(|_| Mutex::default()),
-            shard_bytes_max: bytes_max / SHARDS,
+            shard_bytes_max,
+            row_bytes_max: (shard_bytes_max / LARGE_ROWS_MIN)
+                .clamp(SMALL_BYTES_MAX, LARGE_BYTES_MAX),
             hash_seed: seeds.hash_one(0),
             shared_seed: SharedSeed::from_u64(seeds.hash_one(1)),
             hits: AtomicU64::new(0),
@@ -298,21 +351,12 @@ impl RowCache {
             }
             plant!(self.faults, KeepStaleRow, continue);
             let Some(entry) = shard.find(hash, key) else { continue };
-            let value = match change {
-                StoreOp::Put(value) if value.len() <= ROW_BYTES_MAX => Some(Some(value)),
-                StoreOp::Delete => Some(None),
-                StoreOp::Put(_) | StoreOp::Merge(_) => None,
-            };
-            match value.filter(|_| is_committed) {
-                Some(value) => {
-                    let before = entry.bytes();
-                    entry.data = entry_data(key, value);
-                    entry.has_value = value.is_some();
-                    entry.is_read = false;
-                    let grown = entry.bytes().saturating_sub(before);
-                    shard.count_used(grown, self.shard_bytes_max);
-                }
-                None => shard.remove(hash, key),
+            let before = entry.bytes();
+            if is_committed && entry.apply(key, change, self.row_bytes_max) {
+                let grown = entry.bytes().saturating_sub(before);
+                shard.count_used(grown, self.shard_bytes_max);
+            } else {
+                shard.remove(hash, key);
             }
         }
     }
@@ -335,14 +379,16 @@ impl Engine for RowCache {
             (!is_marked && shard.removing == 0).then_some(shard.changes)
         };
         let found = self.engine.get_in(tier, family, key)?;
-        let is_short = found.as_ref().is_none_or(|value| value.len() <= ROW_BYTES_MAX);
+        let is_short = found.as_ref().is_none_or(|value| value.len() <= self.row_bytes_max);
         if is_short && changes.is_some() {
+            let data = entry_data(key, found.as_ref());
             let mut shard = self.shard(hash);
             if changes == Some(shard.changes) {
                 let entry = Entry {
                     hash,
-                    data: entry_data(key, found.as_ref()),
+                    data,
                     key_len: key.len(),
+                    operand_len: 0,
                     has_value: found.is_some(),
                     is_read: true,
                     round: shard.round,

@@ -213,6 +213,7 @@ impl LaneLoop {
             Some(Control::Stop) => return Ok(ControlFlow::Break(())),
             Some(Control::Confirm { reply }) => (Ok(self.committer.confirm()), reply),
             Some(Control::Renew { fresh, reply }) => (self.committer.renew(fresh), reply),
+            Some(Control::RaiseFormat { reply }) => (self.committer.raise_format(), reply),
         };
         self.store_identity.send_replace(self.committer.store_identity());
         // The caller may have stopped waiting.

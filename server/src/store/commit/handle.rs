@@ -100,6 +100,11 @@ impl CommitHandle {
         self.control(|reply| Control::Renew { fresh, reply }).await
     }
 
+    /// Raises the format of the data directory, so that the engine may pack blocks.
+    pub async fn raise_format(&self) -> Result<(), CommitError> {
+        self.control(|reply| Control::RaiseFormat { reply }).await.map(drop)
+    }
+
     /// Stops the loop after the mutations that are already queued. Later mutations are refused.
     pub fn stop(&self) {
         self.queue.0.push_control(Control::Stop);

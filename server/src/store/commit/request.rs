@@ -46,6 +46,7 @@ pub(super) enum Work {
 pub(super) enum Control {
     Confirm { reply: Reply },
     Renew { fresh: StoreId, reply: Reply },
+    RaiseFormat { reply: Reply },
     Stop,
 }
 
@@ -85,7 +86,11 @@ impl Work {
         match self {
             Self::Run(job, _) => job.refuse(CommitError::Stopped),
             Self::Control(Control::Stop) => {}
-            Self::Control(Control::Confirm { reply } | Control::Renew { reply, .. }) => {
+            Self::Control(
+                Control::Confirm { reply }
+                | Control::Renew { reply, .. }
+                | Control::RaiseFormat { reply },
+            ) => {
                 // The caller may have stopped waiting.
                 let _ = reply.send(Err(CommitError::Stopped));
             }

@@ -174,6 +174,15 @@ pub trait Maintenance: Send + Sync {
         Err(EngineError::Io { kind: io::ErrorKind::Unsupported, reason })
     }
 
+    /// Packs the blocks of narrow rows in all later `SSTables`. The data directory must have
+    /// [`PACKED_FORMAT`](crate::store::identity::PACKED_FORMAT).
+    ///
+    /// # Errors
+    /// A disk error.
+    fn start_packing(&self) -> Result<(), EngineError> {
+        Ok(())
+    }
+
     /// Cancels all compactions for good, and fails the calls that wait for one. A process that exits
     /// without this waits for them. Returns `false` if the engine had been stopped before.
     fn stop(&self) -> bool {

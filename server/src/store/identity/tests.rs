@@ -165,21 +165,38 @@ fn mixed_directories_of_two_nodes_are_rejected() {
 fn newer_format_is_rejected() {
     let mut lab = Lab::new();
     lab.boot().unwrap();
-    let mut newer = b"STARLING\0\0\0\x02 with whatever comes to our successors' minds".to_vec();
+    let mut newer = b"STARLING\0\0\0\x03 with whatever comes to our successors' minds".to_vec();
     newer.extend_from_slice(&crc32fast::hash(&newer).to_be_bytes());
-    let refused = IdentityError::NewerFormat { found: 2, known: 1 };
+    let refused = IdentityError::NewerFormat { found: 3, known: 2 };
     lab.set_record(Some(newer.clone().into()));
     assert_eq!(lab.boot().err(), Some(refused.clone()));
     lab.disk.replace(NAME, &newer).unwrap();
     assert_eq!(lab.boot().err(), Some(refused.clone()));
     assert_eq!(refuse_newer_format(&lab.disk), Err(refused.clone()));
-    assert!(refused.to_string().contains("format 2"));
+    assert!(refused.to_string().contains("format 3"));
+}
+
+#[test]
+fn a_raised_format_keeps_the_store_id_and_is_never_lowered() {
+    let mut lab = Lab::new();
+    let mut identity = lab.boot().unwrap();
+    let store = identity.store_identity().store;
+    assert_eq!(refuse_newer_format(&lab.disk), Ok(Some(1)));
+    identity.raise_format(&lab.engine).unwrap();
+    let stored = lab.engine.get(Family::Local, NAME.as_bytes()).unwrap();
+    assert_eq!(Record::decode(stored.as_deref()), Some(lab.record()));
+    assert_eq!(refuse_newer_format(&lab.disk), Ok(Some(2)));
+    drop(identity);
+    assert_eq!(lab.boot().unwrap().store_identity().store, store);
+    lab.disk.remove(NAME).unwrap();
+    lab.boot().unwrap();
+    assert_eq!(refuse_newer_format(&lab.disk), Ok(Some(2)));
 }
 
 #[test]
 fn record_format_is_stable() {
     let host = HostId(uuid::Uuid::from_u128(0x0102));
-    let record = Record { host, store: StoreId(0x0304), counter: 0x0506 };
+    let record = Record { format: 1, host, store: StoreId(0x0304), counter: 0x0506 };
     let mut golden = b"STARLING\0\0\0\x01".to_vec();
     golden.extend_from_slice(b"\0\0\0\0\0\0\0\0\0\0\0\0\0\0\x01\x02");
     golden.extend_from_slice(b"\0\0\0\0\0\0\0\0\0\0\0\0\0\0\x03\x04");
@@ -191,7 +208,8 @@ fn record_format_is_stable() {
 
 #[test]
 fn every_corrupt_byte_of_a_record_is_detected() {
-    let record = Record { host: HostId(uuid::Uuid::nil()), store: StoreId(1), counter: 2 };
+    let host = HostId(uuid::Uuid::nil());
+    let record = Record { format: PACKED_FORMAT, host, store: StoreId(1), counter: 2 };
     let good = record.encode();
     for index in 0..good.len() {
         for flip in [1_u8, 0x80, 0xFF] {

@@ -7,12 +7,11 @@
 //! Invariant: a read error is never the end of a file. Nothing is built on such a result, and the
 //! WAL stays until a replay has passed without one.
 
-use std::io;
 use std::sync::{Arc, OnceLock};
 
 use rocksdb::{InfoLogger, LogLevel, Options};
 
-use super::is_of_system;
+use super::{is_of_system, system_error};
 use crate::store::engine::EngineError;
 
 /// The first error of the disk that RocksDB has ignored.
@@ -40,7 +39,7 @@ impl IgnoredError {
     /// Fails if RocksDB has ignored an error so far.
     pub(super) fn check(&self) -> Result<(), EngineError> {
         let Some(reason) = self.0.get().cloned() else { return Ok(()) };
-        Err(EngineError::Io { kind: io::ErrorKind::Other, reason })
+        Err(system_error(reason))
     }
 }
 

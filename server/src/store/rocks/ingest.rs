@@ -25,7 +25,7 @@ use rocksdb::{
 };
 use schema::KeyRange;
 
-use super::{RocksEngine, partition_filter, read_error, table_format};
+use super::{RocksEngine, packing, partition_filter, read_error, table_format};
 use crate::store::directory::read_small;
 use crate::store::engine::{Batch, Engine, EngineError, Family, SortedFile, SortedRows};
 
@@ -71,6 +71,9 @@ impl RocksEngine {
         options.set_block_based_table_factory(&table_format::block_options(true));
         options.set_compression_type(DBCompressionType::Lz4);
         if family == Family::Rows {
+            if self.is_packing.load(Ordering::Relaxed) {
+                options = packing::enable(options, &self.options);
+            }
             partition_filter::enable(&mut options);
         }
         let mut writer = SstFileWriter::create(&options);

@@ -35,7 +35,7 @@ const TABLE_END: [u8; 8] = 0x88e2_41b7_85f4_cff7_u64.to_le_bytes();
 const INGESTED: &[u8] = b"xternal_sst_file.";
 
 /// The properties of an `SSTable` are within this many bytes of its end.
-const PROPERTIES_BYTES_MAX: u64 = 16 << 10;
+pub(super) const PROPERTIES_BYTES_MAX: u64 = 16 << 10;
 
 /// A key that no family uses.
 const NO_KEY: &[u8] = b"";
@@ -105,7 +105,12 @@ fn adopt_if_ingested(
     let db = open_db(donor, options, &Arc::default(), ReplayMode::Salvage)?;
     let family = db.cf_handle(Family::Rows.name()).expect("it was opened with the database");
     let is_row = |(key, _): &(Box<[u8]>, _)| !entry::is_entry(key);
-    let first_row = || db.iterator_cf(family, IteratorMode::Start).next().transpose();
+    // All rows are read, because a compaction only retries at a block that it cannot unpack.
+    let first_row = || {
+        let mut rows = db.iterator_cf(family, IteratorMode::Start);
+        let first = rows.next().transpose()?;
+        rows.try_for_each(|row| row.map(drop)).map(|()| first)
+    };
     match db.ingest_external_file_cf(family, vec![table]).and_then(|()| first_row()) {
         Err(error) if is_of_system(error.as_ref()) => return Err(read_error(error)),
         first if !first.as_ref().is_ok_and(|row| row.as_ref().is_some_and(is_row)) => return Ok(()),

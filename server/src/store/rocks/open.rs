@@ -15,8 +15,8 @@ use rocksdb::{
 
 use super::info_log::IgnoredError;
 use super::{
-    RocksOptions, dictionary, ingest, is_of_system, leave_out, partition_filter, read_error,
-    table_format,
+    RocksOptions, dictionary, ingest, is_of_system, leave_out, packing, partition_filter,
+    read_error, table_format,
 };
 use crate::store::engine::{EngineError, Family};
 use crate::store::merge::{MergeCounters, OPERATOR};
@@ -166,6 +166,9 @@ pub(super) fn open_db(
             if pins_dictionaries {
                 own = assign(own, dictionary::PINNED);
             }
+            if options.packs {
+                own = packing::enable(own, options);
+            }
             set_merge(&mut own, merges);
             partition_filter::enable(&mut own);
         }
@@ -272,7 +275,7 @@ fn family_options(
 }
 
 /// Sets options for which the Rust bindings have no setter.
-fn assign(mut options: Options, assignments: &str) -> Options {
+pub(super) fn assign(mut options: Options, assignments: &str) -> Options {
     options.get_options_from_string(assignments).expect("RocksDB knows the options")
 }
 
@@ -311,7 +314,8 @@ pub(super) fn lowest_table_bytes(options: &RocksOptions, stored_bytes: u64) -> u
     (rows_in_memory(options) as u64).min(TABLE_BYTES) << doublings
 }
 
-/// The size of level 1, which equals that of the level 0 `SSTables` compacted into it.
+/// The size of level 1, which equals that of the level 0 `SSTables` compacted into it. With
+/// [`packing`], the level 1 of the rows is smaller.
 pub(super) fn level_bytes(options: &RocksOptions) -> u64 {
     rows_in_memory(options) as u64 * u64::from(NEW_TABLES.unsigned_abs())
 }

@@ -89,6 +89,7 @@ impl Lab for RocksLab {
     fn new() -> Self {
         let home = tempfile::tempdir().unwrap();
         let options = RocksOptions { floor_bytes: 0, reserve_bytes: 0, ..RocksOptions::default() };
+        let options = RocksOptions { packs: true, ..options };
         let engine = Some(RocksEngine::open(home.path(), options.clone()).unwrap());
         let mut lab = Self { home, options, engine, synced_bytes: 0 };
         lab.note_sync();
@@ -148,6 +149,12 @@ impl Lab for RocksLab {
             let own = tables.iter().filter(|table| table.column_family_name == family.name());
             own.map(|table| table.num_entries).sum()
         }))
+    }
+
+    fn packed_blocks(&self) -> Option<u64> {
+        let stats = self.engine().maintenance().stats();
+        assert_eq!(stats.pack_failures, 0);
+        Some(stats.packed_blocks)
     }
 
     fn leave_only_the_reserve(&mut self) {

@@ -21,6 +21,7 @@ use ring::Token;
 use schema::{KeyRange, Order, PartitionPrefix, TableEpoch};
 
 use super::Lab;
+use crate::fixture::{RowFormat, point};
 use crate::store::engine::{Batch, Durability, Engine, Family, Recovery, Tier};
 
 /// Concurrent committers have one table each, because commit lanes never share a key.
@@ -31,6 +32,9 @@ const ROUNDS: usize = 4;
 
 /// With one seed in four, the rows fill the memtables and several levels of `SSTables`.
 const LARGE_VALUE_BYTES: usize = 48 << 10;
+
+/// A series has enough points to fill a few blocks.
+const SERIES_POINTS: u32 = 400;
 
 /// The RocksDB engine writes this key itself, and verifies it when it is opened.
 const INGESTIONS: &[u8] = b"ingestions";
@@ -51,12 +55,17 @@ pub(in crate::store) fn check_seeds<L: Lab>(new_lab: impl Fn() -> L) {
             lab.shrink_memtables();
             model.value_bytes = LARGE_VALUE_BYTES;
         }
+        let packed_before = lab.packed_blocks();
         let mut steps = Step::ALL.repeat(ROUNDS);
         steps.shuffle(&mut model.random);
         for (number, step) in steps.into_iter().flat_map(|step| [step, Step::Commit]).enumerate() {
             model.run(step, &mut lab);
             model.check(lab.engine(), &format!("step {number} ({step:?})"));
         }
+        assert!(
+            packed_before.is_none() || lab.packed_blocks() > packed_before,
+            "nothing is packed"
+        );
     }
 }
 
@@ -85,6 +94,7 @@ enum Step {
     Commit,
     CommitConcurrently,
     Ingest,
+    Series,
     Reclaim,
     Flush,
     Compact,
@@ -96,10 +106,11 @@ enum Step {
 }
 
 impl Step {
-    const ALL: [Self; 11] = [
+    const ALL: [Self; 12] = [
         Self::Commit,
         Self::CommitConcurrently,
         Self::Ingest,
+        Self::Series,
         Self::Reclaim,
         Self::Flush,
         Self::Compact,
@@ -143,6 +154,7 @@ impl Model {
                 let table = self.pick(&TABLES);
                 self.ingestion(table)(lab.engine());
             }
+            Step::Series => RowFormat::ALL.into_iter().for_each(|format| self.series(format, lab)),
             Step::Reclaim => {
                 let table = self.pick(&TABLES);
                 self.reclamation(table)(lab.engine());
@@ -235,6 +247,38 @@ impl Model {
         });
     }
 
+    /// Commits or ingests narrow rows, whose blocks are packed. They overlap those of earlier series.
+    fn series(&mut self, format: RowFormat, lab: &impl Lab) {
+        let table = self.pick(&TABLES);
+        let prefix = TableEpoch { table, epoch: 0 };
+        let partition = PartitionPrefix::new(prefix, Token::new(5), &[0xFF, format as u8]);
+        let first = self.random.random_range(0..SERIES_POINTS);
+        let mut points = BTreeMap::new();
+        for number in first..first + SERIES_POINTS {
+            let key = Bytes::from(partition.row(&u64::from(number).to_be_bytes()));
+            points.insert(key, point(format, number + first));
+        }
+        if self.random.random() {
+            return self.ingestion_of(table, Family::Rows, points)(lab.engine());
+        }
+        let rows = &mut self.content[Family::Rows.index()];
+        let mut batch = Batch::default();
+        for (key, value) in points {
+            if self.random.random_ratio(1, 20) {
+                rows.remove(&key);
+                batch.delete(Family::Rows, key);
+            } else if format == RowFormat::Lww {
+                let merged = merge_encoded(rows.get(&key).map(AsRef::as_ref), [&value[..]]);
+                rows.insert(key.clone(), merged.into());
+                batch.merge(Family::Rows, key, value);
+            } else {
+                rows.insert(key.clone(), value.clone());
+                batch.put(Family::Rows, key, value);
+            }
+        }
+        lab.engine().commit(&batch, Durability::Synced).unwrap();
+    }
+
     fn change(&mut self, table: u32) -> Change {
         match self.random.random_range(0..8) {
             0 => self.ingestion(table),
@@ -252,6 +296,10 @@ impl Model {
         let family = self.family();
         let rows: BTreeMap<_, _> =
             (0..self.size()).map(|_| (self.key(Some(table)), self.value(family))).collect();
+        self.ingestion_of(table, family, rows)
+    }
+
+    fn ingestion_of(&mut self, table: u32, family: Family, rows: BTreeMap<Bytes, Bytes>) -> Change {
         self.content[family.index()].extend(rows.clone());
         Box::new(move |engine| {
             let mut rows = rows.iter().map(|(key, value)| (&key[..], &value[..]));

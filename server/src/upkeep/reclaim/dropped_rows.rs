@@ -22,6 +22,7 @@ use schema::{EpochState, Snapshot, TableEpoch, TableId};
 
 use self::retention::Retention;
 use crate::cluster::Phase;
+use crate::replica::Garbage;
 use crate::store::engine::{Engine, EngineError, Family};
 use crate::store::occupied::{occupied_tables, remove_table_epoch};
 use crate::store::records::dropped::DroppedRecords;
@@ -59,14 +60,22 @@ impl DroppedRows {
         let mut epochs = cluster.watch_epoch();
         let mut sweeps_at = clock.now();
         let mut spared = BTreeSet::new();
+        let mut has_failed = false;
         loop {
             if !is_in_doubt(engine) {
                 if let Err(error) = retention.apply(&self.node).await {
                     tracing::debug!(%error, "could not give up dropped rows, will retry");
                 }
                 let recorded = recorded(engine).unwrap_or_default();
-                if clock.now() >= sweeps_at || recorded != spared {
-                    self.sweep_and_log();
+                if has_failed || clock.now() >= sweeps_at || recorded != spared {
+                    let swept = self.sweep_and_log();
+                    if !has_failed && let Err(error) = &swept {
+                        tracing::warn!(
+                            %error,
+                            "could not remove data of dropped or truncated tables"
+                        );
+                    }
+                    has_failed = swept.is_err();
                     spared = recorded;
                     sweeps_at = clock.now() + SWEEP_PAUSE;
                 }
@@ -77,22 +86,14 @@ impl DroppedRows {
         }
     }
 
-    fn sweep_and_log(&self) {
-        let Some(snapshot) = self.node.cluster.snapshot() else { return };
-        let garbage = self.node.replica.garbage();
-        match sweep(self.node.replica.engine().as_ref(), &snapshot) {
-            Ok(table_epochs) if table_epochs.is_empty() => {}
-            Ok(table_epochs) => {
-                for range in table_epochs.iter().map(|table_epoch| table_epoch.range()) {
-                    garbage.add_emptied(Family::Rows, range.clone());
-                    garbage.add_emptied(Family::Derived, range);
-                }
-                tracing::info!(?table_epochs, "removed data of dropped or truncated tables");
-            }
-            Err(error) => {
-                tracing::warn!(%error, "could not remove data of dropped or truncated tables");
-            }
+    fn sweep_and_log(&self) -> Result<(), EngineError> {
+        let JobContext { cluster, replica, .. } = &self.node;
+        let Some(snapshot) = cluster.snapshot() else { return Ok(()) };
+        let table_epochs = sweep(replica.engine().as_ref(), &snapshot, replica.garbage())?;
+        if !table_epochs.is_empty() {
+            tracing::info!(?table_epochs, "removed data of dropped or truncated tables");
         }
+        Ok(())
     }
 }
 
@@ -116,9 +117,17 @@ fn recorded(engine: &dyn Engine) -> Result<BTreeSet<TableEpoch>, EngineError> {
 ///
 /// # Errors
 /// An engine error. The table epochs found before the error stay removed.
-fn sweep(engine: &dyn Engine, snapshot: &Snapshot) -> Result<Vec<TableEpoch>, EngineError> {
+fn sweep(
+    engine: &dyn Engine,
+    snapshot: &Snapshot,
+    garbage: &Garbage,
+) -> Result<Vec<TableEpoch>, EngineError> {
     let ended = unswept(engine, snapshot)?;
-    ended.iter().try_for_each(|table_epoch| remove_table_epoch(engine, *table_epoch))?;
+    for table_epoch in &ended {
+        remove_table_epoch(engine, *table_epoch)?;
+        garbage.add_emptied(Family::Rows, table_epoch.range());
+        garbage.add_emptied(Family::Derived, table_epoch.range());
+    }
     Ok(ended)
 }
 
@@ -161,6 +170,10 @@ mod tests {
             .collect();
         table_epochs.dedup();
         table_epochs
+    }
+
+    fn sweep(engine: &dyn Engine, snapshot: &Snapshot) -> Result<Vec<TableEpoch>, EngineError> {
+        super::sweep(engine, snapshot, &Garbage::default())
     }
 
     #[test]
@@ -234,6 +247,23 @@ mod tests {
             assert_eq!(table_epochs(engine), [(0, 0)], "a sweep keeps the current table epoch");
             truncate(&node, None).await;
             tokio::time::sleep(PAUSE / 10).await;
+            assert_eq!(table_epochs(engine), []);
+        };
+        beside_job(&node, test).await;
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_sweep_that_finds_the_disk_full_is_repeated_soon() {
+        let disk = MemoryDisk::new();
+        let node = node(&disk, &Arc::default());
+        let engine = node.replica.engine().as_ref();
+        let test = async {
+            disk.set_room(Room::None);
+            truncate(&node, None).await;
+            tokio::time::sleep(PAUSE * 2).await;
+            assert_eq!(table_epochs(engine), [(0, 0)]);
+            disk.set_room(Room::Ample);
+            tokio::time::sleep(PAUSE * 2).await;
             assert_eq!(table_epochs(engine), []);
         };
         beside_job(&node, test).await;

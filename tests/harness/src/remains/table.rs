@@ -2,13 +2,15 @@
 //!
 //! ```text
 //! file     blocks | the block that names the metadata blocks | footer
-//! block    entries, possibly compressed | compression type | checksum
+//! block    entries, possibly compressed or packed | compression type | checksum
 //! entries  (shared key bytes, other key bytes, value bytes, key, value)* | restarts | their count
 //! ```
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use anyhow::{Context as _, Result, bail, ensure};
+use repair::columns::{Unpacker, block_len};
 use zstd::bulk::Decompressor;
 
 const MAGIC: [u8; 8] = 0x88E2_41B7_85F4_CFF7_u64.to_le_bytes();
@@ -19,6 +21,7 @@ const TRAILER_BYTES: usize = 5;
 const PLAIN: u8 = 0;
 const LZ4: u8 = 4;
 const ZSTD: u8 = 7;
+const PACKED: u8 = 0x80;
 
 /// The type of an index whose entries lead to further index blocks.
 const TWO_LEVELS: u8 = 2;
@@ -29,13 +32,24 @@ type Handle = (usize, usize);
 /// A key and its value.
 type Entry = (Vec<u8>, Vec<u8>);
 
+/// A data block of an `SSTable`.
+#[derive(Debug)]
+pub struct DataBlock {
+    /// Its position in the file, without the trailer.
+    pub bytes: Range<usize>,
+    /// The number of its keys.
+    pub entries: usize,
+    /// Its content, if it is stored as columns.
+    pub unpacked: Option<Vec<u8>>,
+}
+
 pub(super) fn is_table(file: &[u8]) -> bool {
     file.len() > FOOTER_BYTES + TRAILER_BYTES && file.ends_with(&MAGIC)
 }
 
 /// Passes all keys and values to `visit`: those of every version, of range deletions and of the
-/// index. Filters have only hashes, and dictionaries are not compressed.
-pub(super) fn decode(file: &[u8], visit: &mut dyn FnMut(&[u8])) -> Result<()> {
+/// index. Filters have only hashes, and dictionaries are not compressed. Returns the data blocks.
+pub(crate) fn decode(file: &[u8], visit: &mut dyn FnMut(&[u8])) -> Result<Vec<DataBlock>> {
     let footer_at = file.len() - FOOTER_BYTES;
     let version = number_at(file, file.len() - 12)?;
     ensure!(matches!(version, 6 | 7), "unknown format version {version}");
@@ -59,26 +73,33 @@ pub(super) fn decode(file: &[u8], visit: &mut dyn FnMut(&[u8])) -> Result<()> {
             index.extend(entries(&block(file, handle(&mut &value[..])?, &mut plain)?, true)?);
         }
     }
-    let mut count = 0;
-    let mut visit_block = |content: &[u8], visit: &mut dyn FnMut(&[u8])| -> Result<()> {
-        for (key, value) in entries(content, false)? {
-            visit(&key);
-            visit(&value);
-            count += 1;
-        }
-        Ok(())
-    };
+    let mut blocks = Vec::new();
     let mut with_dictionary = Decompressor::with_dictionary(&dictionary)?;
     for (key, value) in index {
         visit(&key);
-        visit_block(&block(file, handle(&mut &value[..])?, &mut with_dictionary)?, visit)?;
+        let (at, bytes) = handle(&mut &value[..])?;
+        let content = block(file, (at, bytes), &mut with_dictionary)?;
+        let entries = visit_entries(&content, visit)?;
+        let unpacked = (file[at + bytes] == PACKED).then_some(content);
+        blocks.push(DataBlock { bytes: at..at + bytes, entries, unpacked });
     }
+    let mut count: usize = blocks.iter().map(|block| block.entries).sum();
     if let Some(deletions) = deletions {
-        visit_block(&deletions, visit)?;
+        count += visit_entries(&deletions, visit)?;
     }
     let expected = varint(&mut &property("rocksdb.num.entries")?[..])?;
     ensure!(count == expected, "{count} of {expected} entries were decoded");
-    Ok(())
+    Ok(blocks)
+}
+
+/// Returns the number of entries.
+fn visit_entries(block: &[u8], visit: &mut dyn FnMut(&[u8])) -> Result<usize> {
+    let entries = entries(block, false)?;
+    for (key, value) in &entries {
+        visit(key);
+        visit(value);
+    }
+    Ok(entries.len())
 }
 
 fn block(file: &[u8], (at, bytes): Handle, zstd: &mut Decompressor<'_>) -> Result<Vec<u8>> {
@@ -93,6 +114,11 @@ fn block(file: &[u8], (at, bytes): Handle, zstd: &mut Decompressor<'_>) -> Resul
         ZSTD => {
             let bytes = varint(&mut content)?;
             zstd.decompress(content, bytes)?
+        }
+        PACKED => {
+            let mut unpacked = vec![0; block_len(content)?];
+            Unpacker::default().unpack(content, &mut unpacked)?;
+            unpacked
         }
         other => bail!("unknown compression type {other}"),
     })

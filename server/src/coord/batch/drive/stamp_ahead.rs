@@ -13,8 +13,8 @@ use futures::StreamExt;
 use futures::stream;
 use repair::logged::LoggedWrite;
 use repair::version::{
-    Change, Dot, Guard, Minter, Replaceable, RewrittenBytes, Siblings, StampError, VersionVector,
-    Write, WriteWarning, WriteWarnings, stamp_after,
+    Dot, Guard, Minter, Replaceable, RewrittenBytes, Siblings, StampError, VersionVector, Write,
+    WriteWarning, WriteWarnings, stamp_after,
 };
 use ring::StoreId;
 use schema::{PartitionWrite, ReplicaMutation, RowChange, RowKey, RowRead, Table};
@@ -150,7 +150,7 @@ impl LoggedBatches<'_> {
             if has_failed {
                 write.guard = Guard::Off;
             }
-            if let Change::Cells(cells) = &mut write.change {
+            if let Some(cells) = write.change.as_cells_mut() {
                 cells.replaceable = replaceable.clone();
             }
             // A lane already has its actor, so it takes no epoch.
@@ -201,7 +201,7 @@ impl LoggedBatches<'_> {
             let table = Arc::clone(&changed.table);
             let key = changed.key.clone();
             let read = RowRead::new(table, key, Consistency::All);
-            match self.coordinator.read_row_by(&read, until).await {
+            match Box::pin(self.coordinator.read_row_by(&read, until)).await {
                 Ok(found) if found.ack_count.stand_ins == 0 => {
                     row.merge(&found.row.into_siblings().unwrap_or_default());
                 }
@@ -281,7 +281,7 @@ impl LoggedBatches<'_> {
         }
         let read = RowRead::new(Arc::clone(&changed.table), changed.key.clone(), Consistency::One);
         let read = RowRead { at_least: (!seen.is_empty()).then_some(seen), ..read };
-        match self.coordinator.read_row_by(&read, deadline).await {
+        match Box::pin(self.coordinator.read_row_by(&read, deadline)).await {
             Ok(found) => {
                 let row = found.row.into_siblings().unwrap_or_default();
                 Ok(FirstRead { row, warnings, has_failed, ..FirstRead::default() })
@@ -304,7 +304,7 @@ impl LoggedBatches<'_> {
             self.coordinator.read_first(&read, ReadPurpose::StampAhead, deadline).await?;
         if !found.row.vector().includes(&seen) {
             let read = RowRead { level: Consistency::One, at_least: Some(seen), ..read.clone() };
-            let history = self.coordinator.read_row_by(&read, deadline).await?;
+            let history = Box::pin(self.coordinator.read_row_by(&read, deadline)).await?;
             found.row.merge(&history.row.into_siblings().unwrap_or_default());
         }
         if changed.writes.iter().any(|(write, _)| write.is_contested_in(&found.row)) {

@@ -31,7 +31,7 @@ async fn update(node: &Restarted, rows: std::ops::Range<u8>, level: Consistency)
         if let ReplicaMutation::Versioned { write, .. } = &mut change.change {
             let edits = vec![(1, CellEdit::Value(Some("v".into())))];
             let cells = CellWrite { edits, ..CellWrite::new(RowEdit::Update, false) };
-            write.change = Change::Cells(Box::new(cells));
+            write.change = Change::from(cells);
         }
         change
     };

@@ -291,7 +291,7 @@ fn read_versioned(
         guard,
         is_strict,
     } = versioned;
-    if let Change::Cells(cells) = &mut change {
+    if let Some(cells) = change.as_cells_mut() {
         cells.origin = origin.map(|(origin, clock)| Origin { clock, ..origin });
     }
     let write = Write { context, spared, change, now, write_time, limits, guard, is_strict };

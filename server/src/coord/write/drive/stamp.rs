@@ -12,9 +12,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::{StreamExt, stream};
 use repair::changes::Cause;
-use repair::version::{Change, Guard, Replaceable, WriteWarning, WriteWarnings};
+use repair::version::{Guard, Replaceable, WriteWarning, WriteWarnings};
 use ring::HostId;
-use schema::{PartitionWrite, ReplicaMutation, RowChange, RowRead};
+use schema::{PartitionWrite, ReplicaMutation, RowChange, RowKey, RowRead};
 use tokio::time::Instant;
 use types::Consistency;
 
@@ -356,12 +356,12 @@ impl FoundRows<'_> {
 
     /// Takes out the rows in which the write would replace a contested cell.
     fn take_contested(&mut self, all: &PartitionWrite) -> Vec<(usize, FirstRead)> {
-        let take = |RowChange { change, .. }: &RowChange| {
+        let take = |(nth, RowChange { change, .. }): (usize, &RowChange)| {
             let ReplicaMutation::Versioned { key, write } = change else { return None };
-            let at = self.reads.binary_search_by(|read| read.key.cmp(key)).ok()?;
+            let at = position(self.reads, key, nth)?;
             Some((at, self.rows[at].take_if(|row| row.find_contested(write))?))
         };
-        let contested = all.changes.iter().filter_map(take).collect();
+        let contested = all.changes.iter().enumerate().filter_map(take).collect();
         self.bytes = self.rows.iter().flatten().map(FirstRead::memory).sum();
         contested
     }
@@ -371,12 +371,13 @@ impl FoundRows<'_> {
     /// delete the cells that this node has not received.
     fn hand_over(mut self, request: &mut WriteRequest) {
         request.found_memory = Some(self.memory);
-        for RowChange { reads_first, change, .. } in &mut request.write.changes {
+        for (nth, row) in request.write.changes.iter_mut().enumerate() {
+            let RowChange { reads_first, change, .. } = row;
             let ReplicaMutation::Versioned { key, write } = change else { continue };
-            let Ok(at) = self.reads.binary_search_by(|read| read.key.cmp(key)) else { continue };
+            let Some(at) = position(self.reads, key, nth) else { continue };
             let Some(found) = &mut self.rows[at] else { continue };
             request.warnings.insert(found.warnings);
-            if let Change::Cells(cells) = &mut write.change {
+            if let Some(cells) = write.change.as_cells_mut() {
                 cells.found = Some(std::mem::take(&mut found.row));
                 cells.replaceable = found.replaceable.clone();
             } else if *reads_first {
@@ -488,10 +489,19 @@ fn first_reads(write: &PartitionWrite, purpose: ReadPurpose) -> Vec<RowRead> {
         }
         _ => None,
     };
-    let mut reads: Vec<_> = write.changes.iter().filter_map(read).collect();
+    let mut reads = Vec::with_capacity(write.changes.len());
+    reads.extend(write.changes.iter().filter_map(read));
     reads.sort_by(|one, other| one.key.cmp(&other.key));
     reads.dedup_by(|one, other| one.key == other.key);
     reads
+}
+
+/// Finds the key of a write's `nth` change among its reads. Most batches name their rows in order.
+fn position(reads: &[RowRead], key: &RowKey, nth: usize) -> Option<usize> {
+    if reads.get(nth).is_some_and(|read| read.key == *key) {
+        return Some(nth);
+    }
+    reads.binary_search_by(|read| read.key.cmp(key)).ok()
 }
 
 /// Divides sorted reads into the groups that share a request.

@@ -38,7 +38,7 @@ async fn increment(replica: &Replica, key: IdempotencyKey, by: i128) -> Result<i
         idempotency_key: Some(key),
         ..CellWrite::new(RowEdit::Update, true)
     };
-    let write = Write::blind(Change::Cells(Box::new(cells)), 1);
+    let write = Write::blind(Change::from(cells), 1);
     match replica.write(vec![ReplicaMutation::Versioned { key: row(), write }], &[]).await {
         Ok(stamped) => {
             let shown = Siblings::decode(&stamped.rows[0].1).unwrap().fold();

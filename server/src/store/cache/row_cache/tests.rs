@@ -105,6 +105,75 @@ fn merges_are_folded_only_into_small_recently_read_rows() {
 }
 
 #[test]
+fn a_cached_row_outlives_one_merge_between_two_reads() {
+    let cache = cached(&MemoryDisk::new(), 1 << 20);
+    let merge_column = |column: u32| {
+        let operand = cell_bytes(column, 1, "v".repeat(JOINED_BYTES_MAX));
+        commit_synced(&cache, |batch| batch.merge(Family::Rows, "k", operand));
+    };
+    let is_hit = || {
+        let hits = cache.hits();
+        assert_eq!(Ok(get(&cache, "k")), cache.get_stored(Family::Rows, b"k"));
+        cache.hits() > hits
+    };
+    merge_column(1);
+    assert!(!is_hit());
+    for column in [2, 3] {
+        merge_column(column);
+        assert!(is_hit() && is_hit());
+    }
+    merge_column(4);
+    merge_column(5);
+    assert!(!is_hit());
+    commit_synced(&cache, |batch| batch.merge(Family::Rows, "k", "unreadable"));
+    assert!(is_hit(), "the cache poisons the row as the engine does");
+    commit_synced(&cache, |batch| batch.merge(Family::Rows, "k", ""));
+    assert!(!is_hit());
+}
+
+#[test]
+fn a_large_row_is_cached_once_it_was_read_if_the_cache_is_large_enough() {
+    const BYTES: usize = 4 * SMALL_BYTES_MAX;
+    let cache = cached(&MemoryDisk::new(), SHARDS * LARGE_ROWS_MIN * BYTES);
+    let is_hit_after_put = |byte: u8, bytes: usize| {
+        let value = Bytes::from(vec![byte; bytes]);
+        commit_synced(&cache, |batch| batch.put(Family::Rows, "k", value.clone()));
+        let hits = cache.hits();
+        assert_eq!(get(&cache, "k"), Some(value));
+        cache.hits() > hits
+    };
+    assert_eq!(get(&cache, "k"), None);
+    assert!(!is_hit_after_put(1, BYTES));
+    assert!(is_hit_after_put(2, BYTES));
+    assert!(!is_hit_after_put(3, BYTES + 1));
+    assert!(!is_hit_after_put(4, BYTES), "the previous row was too large");
+}
+
+#[test]
+fn memory_is_bounded_even_if_every_cached_row_is_hit_between_two_insertions() {
+    const BYTES_MAX: usize = 8_000;
+    let mut shard = Shard::default();
+    for number in 0..100_u64 {
+        for earlier in 0..number {
+            shard.find(earlier, &earlier.to_be_bytes());
+        }
+        let entry = Entry {
+            hash: number,
+            data: entry_data(&number.to_be_bytes(), Some(&vec![0; 400].into())),
+            key_len: 8,
+            operand_len: 0,
+            has_value: true,
+            is_read: true,
+            round: shard.round,
+            outlived: 0,
+        };
+        shard.insert(entry, BYTES_MAX);
+        let bytes: usize = shard.rows.iter().map(Entry::bytes).sum();
+        assert!(bytes <= BYTES_MAX + 1_000, "{bytes} after {number}");
+    }
+}
+
+#[test]
 fn memory_is_bounded_and_hot_rows_stay_cached() {
     let cache = cached(&MemoryDisk::new(), SHARDS * 4_096);
     for number in 0..10_000_u32 {
@@ -131,7 +200,7 @@ fn rows_that_grow_in_the_cache_are_counted_at_their_new_size() {
         }
     }
     let values = |shard: &Mutex<Shard>| {
-        shard.lock().rows.iter().filter_map(Entry::value).map(|value| value.len()).sum()
+        shard.lock().rows.iter_mut().filter_map(Entry::value).map(|value| value.len()).sum()
     };
     let longest: usize = cache.shards.iter().map(values).max().unwrap();
     assert!(longest <= 4_096 + 1_000, "{longest}");
@@ -171,7 +240,7 @@ proptest! {
     /// Any sequence of reads, puts, merges and deletes gives the same results as without a cache.
     #[test]
     fn the_cache_does_not_change_read_results(
-        steps in prop::collection::vec((0..5_u8, 0..6_u8, 1..99_i64), 1..80),
+        steps in prop::collection::vec((0..7_u8, 0..3_u8, 1..99_i64), 1..80),
         bytes_max in prop::sample::select(vec![0, 64 * 600, 1 << 20]),
     ) {
         let cache = cached(&MemoryDisk::new(), bytes_max);
@@ -182,6 +251,11 @@ proptest! {
                 0 => StoreOp::Put(row(timestamp)),
                 1 => StoreOp::Merge(row(timestamp)),
                 2 => StoreOp::Delete,
+                // Such rows are too large for `known`.
+                3 => {
+                    let column = u32::try_from(timestamp % 4).unwrap();
+                    StoreOp::Merge(cell_bytes(column, timestamp, "v".repeat(JOINED_BYTES_MAX)))
+                }
                 _ => {
                     let found = cache.get(Family::Rows, &bytes).unwrap();
                     prop_assert_eq!(found.as_ref(), expected.get(&key));

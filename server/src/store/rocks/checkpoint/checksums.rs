@@ -11,7 +11,7 @@ use std::sync::{Arc, OnceLock};
 
 use rocksdb::{BlockBasedOptions, DB, InfoLogger, IngestExternalFileOptions, LogLevel, Options};
 
-use super::super::read_error;
+use super::super::{is_of_system, read_error, system_error};
 use super::CheckpointReader;
 use crate::store::engine::EngineError;
 
@@ -27,6 +27,7 @@ impl CheckpointReader {
         match with_link(table, repair)? {
             None => Ok(()),
             Some(reason) if reason.ends_with(NO_FAMILY) => with_link(table, ingest_and_scan),
+            Some(reason) if is_of_system(&reason) => Err(system_error(reason)),
             Some(reason) => Err(EngineError::Corrupt { reason }),
         }
     }
