@@ -445,7 +445,7 @@ impl NodeParts {
         if self.config.store.pack {
             let cluster = Arc::clone(&self.cluster);
             let engine = Arc::clone(&self.engine);
-            jobs.start("packing", upkeep::packing::start(cluster, self.commits.clone(), engine));
+            jobs.start("packing", upkeep::packing::run(cluster, self.commits.clone(), engine));
         }
     }
 

@@ -23,6 +23,7 @@ mod headers;
 mod info_log;
 mod ingest;
 mod leave_out;
+mod level_size;
 mod log_padding;
 mod memtable_size;
 mod open;
@@ -156,6 +157,7 @@ pub struct RocksEngine {
     /// The number of sorted files so far, which names the next one.
     files_written: AtomicU64,
     is_packing: AtomicBool,
+    has_small_level: AtomicBool,
     is_stopped: AtomicBool,
 }
 
@@ -219,6 +221,7 @@ impl RocksEngine {
             db,
             path: path.to_owned(),
             is_packing: AtomicBool::new(options.packs),
+            has_small_level: AtomicBool::new(false),
             options,
             recovery: Mutex::new(recovery),
             log: Mutex::new(Log::new(watermark)),
@@ -537,6 +540,10 @@ impl Maintenance for RocksEngine {
 
     fn start_packing(&self) -> Result<(), EngineError> {
         self.enable_packing()
+    }
+
+    fn fit_levels(&self) -> Result<(), EngineError> {
+        self.resize_level()
     }
 
     fn stop(&self) -> bool {

@@ -183,6 +183,14 @@ pub trait Maintenance: Send + Sync {
         Ok(())
     }
 
+    /// Makes the levels of the rows smaller while most new rows are packed, and larger otherwise.
+    ///
+    /// # Errors
+    /// A disk error.
+    fn fit_levels(&self) -> Result<(), EngineError> {
+        Ok(())
+    }
+
     /// Cancels all compactions for good, and fails the calls that wait for one. A process that exits
     /// without this waits for them. Returns `false` if the engine had been stopped before.
     fn stop(&self) -> bool {

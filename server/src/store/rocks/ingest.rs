@@ -72,7 +72,7 @@ impl RocksEngine {
         options.set_compression_type(DBCompressionType::Lz4);
         if family == Family::Rows {
             if self.is_packing.load(Ordering::Relaxed) {
-                options = packing::enable(options, &self.options);
+                options = packing::enable(options);
             }
             partition_filter::enable(&mut options);
         }

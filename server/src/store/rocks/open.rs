@@ -167,7 +167,7 @@ pub(super) fn open_db(
                 own = assign(own, dictionary::PINNED);
             }
             if options.packs {
-                own = packing::enable(own, options);
+                own = packing::enable(own);
             }
             set_merge(&mut own, merges);
             partition_filter::enable(&mut own);
@@ -314,8 +314,8 @@ pub(super) fn lowest_table_bytes(options: &RocksOptions, stored_bytes: u64) -> u
     (rows_in_memory(options) as u64).min(TABLE_BYTES) << doublings
 }
 
-/// The size of level 1, which equals that of the level 0 `SSTables` compacted into it. With
-/// [`packing`], the level 1 of the rows is smaller.
+/// The size of level 1, which equals that of the level 0 `SSTables` compacted into it. For
+/// packed rows it is [smaller](super::level_size).
 pub(super) fn level_bytes(options: &RocksOptions) -> u64 {
     rows_in_memory(options) as u64 * u64::from(NEW_TABLES.unsigned_abs())
 }

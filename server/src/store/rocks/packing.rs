@@ -26,7 +26,7 @@ use repair::columns::{self, Packer, Unpacker};
 use rocksdb::Options;
 
 use super::leave_out::{PROPERTIES_BYTES_MAX, is_table, list, tail_contains};
-use super::open::{assign, rows_in_memory};
+use super::open::assign;
 use super::{RocksEngine, RocksOptions, read_error};
 use crate::faults::{Faults, plant};
 use crate::store::directory::DataDirectory;
@@ -37,6 +37,12 @@ pub(super) const UNDECODABLE: &str = "cannot unpack a block";
 
 /// The name under which `packing.cc` registers the codec.
 const MANAGER: &str = "StarlingColumns1";
+
+/// The options of the rows that turn packing on.
+const SETTINGS: [(&str, &str); 2] = [
+    ("compression_manager", MANAGER),
+    ("block_based_table_factory", "{flush_block_policy_factory=StarlingBlocks}"),
+];
 
 static PACKED_BLOCKS: AtomicU64 = AtomicU64::new(0);
 static PACK_FAILURES: AtomicU64 = AtomicU64::new(0);
@@ -73,9 +79,7 @@ impl RocksEngine {
         if self.is_packing.load(Ordering::Relaxed) {
             return Ok(());
         }
-        let settings = settings(&self.options);
-        let settings = settings.each_ref().map(|(name, value)| (*name, value.as_str()));
-        self.db.set_options_cf(self.family(Family::Rows), &settings).map_err(read_error)?;
+        self.db.set_options_cf(self.family(Family::Rows), &SETTINGS).map_err(read_error)?;
         self.is_packing.store(true, Ordering::Relaxed);
         Ok(())
     }
@@ -95,24 +99,14 @@ pub(in crate::store) fn is_used_in(directory: &DataDirectory) -> bool {
 }
 
 /// Adds packing to the options of the rows.
-pub(super) fn enable(rows: Options, options: &RocksOptions) -> Options {
-    let settings = settings(options).map(|(name, value)| format!("{name}={value}"));
+pub(super) fn enable(rows: Options) -> Options {
+    let settings = SETTINGS.map(|(name, value)| format!("{name}={value}"));
     assign(rows, &settings.join(";"))
 }
 
 pub(super) fn add_counts(stats: &mut EngineStats) {
     stats.packed_blocks = PACKED_BLOCKS.load(Ordering::Relaxed);
     stats.pack_failures = PACK_FAILURES.load(Ordering::Relaxed);
-}
-
-fn settings(options: &RocksOptions) -> [(&'static str, String); 3] {
-    [
-        ("compression_manager", MANAGER.to_owned()),
-        ("block_based_table_factory", "{flush_block_policy_factory=StarlingBlocks}".to_owned()),
-        // Levels are sized in bytes, and packed ones hold several times the rows. With the usual
-        // size, each compaction of level 0 would rewrite that many more of them.
-        ("max_bytes_for_level_base", rows_in_memory(options).to_string()),
-    ]
 }
 
 fn faults() -> Faults {

@@ -7,6 +7,7 @@ use schema::{KeyRange, Order, PartitionPrefix, TableEpoch};
 
 use super::super::CheckpointReader;
 use super::super::leave_out::{is_manifest, list, tail_contains};
+use super::super::open::level_bytes;
 use super::*;
 use crate::fixture::{RowFormat, cell_bytes, commit_synced, files_with_extension, point};
 use crate::store::engine::Engine as _;
@@ -67,6 +68,15 @@ fn packed_tables(folder: &Path) -> usize {
         .sum()
 }
 
+fn level_bytes_in_options_file(folder: &Path) -> u64 {
+    let files = list(folder).unwrap().into_iter();
+    let options = files.filter(|path| path.to_string_lossy().contains("OPTIONS-")).max().unwrap();
+    let options = fs::read_to_string(options).unwrap();
+    let (_, of_rows) = options.split_once("[CFOptions \"rows\"]").unwrap();
+    let (_, rest) = of_rows.split_once("max_bytes_for_level_base=").unwrap();
+    rest.lines().next().unwrap().parse().unwrap()
+}
+
 fn table_bytes(folder: &Path) -> u64 {
     files_with_extension(folder, "sst").iter().map(|table| table.metadata().unwrap().len()).sum()
 }
@@ -107,6 +117,29 @@ fn no_file_names_the_codec_until_packing_starts() {
     flush(&engine, &rows[3]);
     assert_eq!(packed_tables(folder.path()), 2);
     assert!(all_rows(&engine) == rows.concat());
+}
+
+#[test]
+fn level_1_is_small_only_while_the_new_rows_are_packed() {
+    let folder = tempfile::tempdir().unwrap();
+    let engine = open(folder.path(), true);
+    let usual = level_bytes(&RocksOptions::default());
+    let fitted_bytes = || {
+        engine.maintenance().fit_levels().unwrap();
+        level_bytes_in_options_file(folder.path())
+    };
+    assert_eq!(fitted_bytes(), usual);
+    for (partition, format) in (1..).zip(RowFormat::ALL) {
+        flush(&engine, &points(format, partition));
+        assert_eq!(fitted_bytes(), usual / 4, "{format:?}");
+        engine.maintenance().compact(&TABLE.range());
+        assert_eq!(fitted_bytes(), usual / 4, "level 0 is empty");
+        let hash = |number: u32| blake3::hash(&number.to_be_bytes()).to_string();
+        let row = |number| (key(partition, number), cell_bytes(1, 1, hash(number)));
+        flush(&engine, &(0..POINTS).map(row).collect());
+        assert_eq!(fitted_bytes(), usual, "{format:?}");
+        engine.maintenance().compact(&TABLE.range());
+    }
 }
 
 #[test]
