@@ -8,7 +8,7 @@
 //! Invariant: a compaction needs space for all its output before it deletes its input, and ordinary
 //! writes cannot use that space ([`RocksEngine::compaction_bytes`]).
 //!
-//! Used by `upkeep/reclaim/compaction`, `upkeep/reclaim/disk_room` and `upkeep/reclaim/dropped_rows`.
+//! Used by the jobs in `upkeep/reclaim`.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
