@@ -11,6 +11,7 @@ use uuid::Uuid;
 
 use super::error::BackupError;
 use super::manifest::{Manifest, ROWS};
+use crate::store::engine::EngineError;
 use crate::store::rocks::CheckpointReader;
 
 /// Where a node uploads its part.
@@ -87,10 +88,11 @@ fn run(
 fn check_table(table: &Path) -> Result<(), String> {
     CheckpointReader::check_table(table).map_err(|error| {
         let name = table.file_name().unwrap_or_default().display();
-        format!(
-            "the node cannot read its SSTable {name}: {error}. After `starling repair`, a node \
-             replaces its damaged files"
-        )
+        let advice = match error {
+            EngineError::Undecodable => "",
+            _ => ". After `starling repair`, a node replaces its damaged files",
+        };
+        format!("the node cannot read its SSTable {name}: {error}{advice}")
     })
 }
 

@@ -178,7 +178,7 @@ impl<'a> Salvage<'a> {
     fn open_rest(&self) -> Result<RocksEngine, EngineError> {
         remove(&self.rest)?;
         link_files(&self.rows, &self.rest)?;
-        RocksEngine::leave_unreadable_files_out(&self.rest)?;
+        RocksEngine::leave_unreadable_files_out(&self.rest, self.options.packs)?;
         RocksEngine::open_read_only(&self.rest, self.options.clone())
     }
 

@@ -42,9 +42,13 @@ const NO_KEY: &[u8] = b"";
 
 impl RocksEngine {
     /// Rebuilds the closed database in `rows` from its readable files, so that it can be opened.
-    pub(in crate::store) fn leave_unreadable_files_out(rows: &Path) -> Result<(), EngineError> {
+    /// `packs` applies to the files that it must rewrite.
+    pub(in crate::store) fn leave_unreadable_files_out(
+        rows: &Path,
+        packs: bool,
+    ) -> Result<(), EngineError> {
         headers::repair(rows)?;
-        let options = RocksOptions::default();
+        let options = RocksOptions { packs, ..RocksOptions::default() };
         let donor = rows.join(DONOR);
         for table in list(rows)?.iter().filter(|path| is_table(path)) {
             adopt_if_ingested(table, &donor, &options)?;

@@ -16,7 +16,10 @@ use crate::store::engine::{EngineError, Family};
 
 /// From this compression ratio of level 0, level 1 is small. Points have a ratio of up to 4 with
 /// LZ4, and of 8 or more if they are packed.
-const PACKED_RATIO_MIN: f64 = 6.0;
+const SHRINK_RATIO: f64 = 6.0;
+
+/// A small level 1 stays small down to this ratio, so that a mixed load does not keep switching.
+const GROW_RATIO: f64 = 4.5;
 
 /// The usual level 1 is this many times as large as a small one.
 const SMALL_DIVISOR: u64 = 4;
@@ -25,8 +28,9 @@ impl RocksEngine {
     /// See [`crate::store::engine::Maintenance::fit_levels`].
     pub(super) fn resize_level(&self) -> Result<(), EngineError> {
         let Some(ratio) = self.ratio_of_new_tables() else { return Ok(()) };
-        let is_small = ratio >= PACKED_RATIO_MIN;
-        if is_small == self.has_small_level.load(Ordering::Relaxed) {
+        let was_small = self.has_small_level.load(Ordering::Relaxed);
+        let is_small = ratio >= if was_small { GROW_RATIO } else { SHRINK_RATIO };
+        if is_small == was_small {
             return Ok(());
         }
         let divisor = if is_small { SMALL_DIVISOR } else { 1 };

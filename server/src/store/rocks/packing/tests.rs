@@ -176,7 +176,8 @@ fn the_repair_of_rocksdb_keeps_packed_files() {
     for manifest in list(folder.path()).unwrap().iter().filter(|path| is_manifest(path)) {
         fs::remove_file(manifest).unwrap();
     }
-    RocksEngine::leave_unreadable_files_out(folder.path()).unwrap();
+    RocksEngine::leave_unreadable_files_out(folder.path(), true).unwrap();
+    assert_eq!(packed_tables(folder.path()), 2, "the ingested file was rewritten");
     let engine = RocksEngine::open_read_only(folder.path(), RocksOptions::default()).unwrap();
     assert!(all_rows(&engine) == rows.concat());
 }
