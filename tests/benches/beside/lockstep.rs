@@ -51,6 +51,7 @@ pub(super) struct Draw {
 }
 
 /// A kind of request.
+#[derive(Clone, Copy)]
 pub(super) struct Workload {
     pub(super) name: &'static str,
     /// The number of requests in a window.
@@ -147,6 +148,17 @@ impl Side {
             Servers::Starling(cluster) => Ok(cluster),
             Servers::Cassandra(_) => bail!("the benchmark has not started Cassandra's nodes"),
         }
+    }
+
+    /// Restarts all nodes, which then have nothing in memory that earlier requests have left.
+    pub(super) fn restart(&mut self) -> Result<()> {
+        let cluster = self.cluster()?;
+        (0..cluster.nodes().len()).try_for_each(|index| cluster.node(index).stop())?;
+        cluster.rejoin_all()?;
+        self.clients =
+            cluster.addresses().into_iter().map(Client::connect).collect::<Result<_>>()?;
+        self.prepared.clear();
+        Ok(())
     }
 
     /// Stops the nodes that the benchmark has started.

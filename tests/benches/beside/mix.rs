@@ -3,10 +3,11 @@
 //! Each mode has new clusters. The workloads take short turns, so that each one meets the flushes
 //! and compactions that the others cause.
 
+use std::env;
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use harness::{TestRng, wait};
 
 use super::cassandra::Cassandra;
@@ -110,7 +111,11 @@ const FILLS: [(Workload, usize); 4] = [
 
 /// Prints a table for each mode. Returns the workloads that are slower than on the baseline.
 pub(super) fn compare(programs: &Programs) -> Result<Vec<String>> {
-    let turns = u32::try_from(MODES.len() * WORKLOADS.len())?;
+    let only = env::var("MIX_ONLY").unwrap_or_default();
+    let workloads: Vec<_> =
+        WORKLOADS.into_iter().filter(|workload| workload.name.contains(&only)).collect();
+    ensure!(!workloads.is_empty(), "MIX_ONLY={only} is part of no workload's name");
+    let turns = u32::try_from(MODES.len() * workloads.len())?;
     let time_of_each = wait::duration_of("MIX_S", TIME)? / turns;
     let passes = u32::try_from(time_of_each.as_millis().div_ceil(TURN_MAX.as_millis()))?.max(1);
     let cassandra = Cassandra::from_environment()?;
@@ -124,7 +129,7 @@ pub(super) fn compare(programs: &Programs) -> Result<Vec<String>> {
         set_up(&mut sides, mode)?;
         let title = format!("{mode} tables");
         let turn = time_of_each / passes;
-        slower.extend(lockstep::compare(&title, &mut sides, &WORKLOADS, passes, turn)?);
+        slower.extend(lockstep::compare(&title, &mut sides, &workloads, passes, turn)?);
         sides.into_iter().try_for_each(Side::finish)?;
     }
     Ok(slower)

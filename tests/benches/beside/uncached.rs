@@ -83,6 +83,8 @@ fn with_points(programs: &Programs, count: usize) -> Result<Vec<Side>> {
 
 /// Reads slices from all sides at once. The first half has the large data set.
 fn compare_sizes(sides: &mut [Side]) -> Result<()> {
+    // Anti-entropy keeps hashes of recent writes, however many rows are stored.
+    sides.iter_mut().try_for_each(Side::restart)?;
     sides.iter_mut().try_for_each(|side| wait_compacted(side.cluster()?))?;
     let usage = lockstep::measure(sides, &SLICE, SLICE_TIME)?;
     let head = [SLICE.name, "points", "CPU", "relative to the fewest points", "memory of a node"];
