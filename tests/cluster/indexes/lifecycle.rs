@@ -75,6 +75,8 @@ fn an_index_is_complete_again_after_a_salvage() -> Result<()> {
     let builder = Cluster::builder("index-salvage").nodes(3).set("store.memtable_bytes=1MiB");
     let mut cluster =
         builder.listed(log::DAMAGE).start_app(&[TABLE, "CREATE INDEX ON app.t (v)"])?;
+    // The start would discard the file of an interrupted build, and the damage with it.
+    wait_built(&cluster, 1)?;
     fill(&mut cluster.node(0).client()?, 0)?;
     cluster.node(2).stop()?;
     damage::flip_in_largest_table(&cluster.node(2).data_dir())?;
