@@ -2,8 +2,8 @@
 //!
 //! An engine read searches the memtable and merges the row's operands, whereas a cache hit is one
 //! lookup. A merge into a recently read row is folded into the cached value, so that the next read
-//! finds one value and not a chain of operands. If the row is too large for that, its entry keeps
-//! one operand, and the next read merges it.
+//! finds one value and not a chain of operands. If the row is too large for that, its entry joins
+//! a few operands into one, and the next read merges that.
 //!
 //! ```text
 //! get     hit ─> return          miss ─> engine ─> cache, unless a commit intervened
@@ -47,6 +47,9 @@ const LARGE_ROWS_MIN: usize = 16;
 
 /// Merges are not folded into larger rows, because each would write the whole row to the WAL.
 const JOINED_BYTES_MAX: usize = 1 << 10;
+
+/// A row is evicted at the merge after this many without a read, because each copies its entry.
+const UNREAD_MERGES_MAX: u8 = 16;
 
 /// The approximate overhead of an entry, in addition to its key and value.
 const ENTRY_BYTES: usize = 128;
@@ -102,6 +105,8 @@ struct Entry {
     key_len: usize,
     /// The length of an operand that is committed but not yet merged into the value, or 0.
     operand_len: usize,
+    /// The number of merges that make up this operand.
+    merges: u8,
     /// Whether the row exists.
     has_value: bool,
     /// Whether it was read since it was last written.
@@ -124,6 +129,7 @@ impl Entry {
             let (value, operand) = rest.split_at(rest.len() - self.operand_len);
             self.data = [key, &merge(Some(value), &[operand]).value].concat().into();
             self.operand_len = 0;
+            self.merges = 0;
         }
         self.has_value.then(|| self.data.slice(self.key_len..))
     }
@@ -137,20 +143,35 @@ impl Entry {
             StoreOp::Put(_) => added <= SMALL_BYTES_MAX,
             StoreOp::Merge(_) => {
                 let is_small = self.data.len() - self.key_len + added <= SMALL_BYTES_MAX;
-                self.has_value && self.operand_len == 0 && added > 0 && is_small
+                self.has_value && self.merges < UNREAD_MERGES_MAX && added > 0 && is_small
             }
             StoreOp::Delete => true,
         };
         if fits {
-            (self.data, self.operand_len) = match change {
-                StoreOp::Put(value) => (entry_data(key, Some(value)), 0),
-                StoreOp::Merge(operand) => (entry_data(&self.data, Some(operand)), added),
-                StoreOp::Delete => (entry_data(key, None), 0),
-            };
-            self.has_value = *change != StoreOp::Delete;
+            match change {
+                StoreOp::Put(value) => self.replace(key, Some(value)),
+                StoreOp::Merge(operand) => self.add_operand(operand),
+                StoreOp::Delete => self.replace(key, None),
+            }
             self.is_read = false;
         }
         fits
+    }
+
+    fn replace(&mut self, key: &[u8], value: Option<&Bytes>) {
+        self.data = entry_data(key, value);
+        self.operand_len = 0;
+        self.merges = 0;
+        self.has_value = value.is_some();
+    }
+
+    fn add_operand(&mut self, operand: &[u8]) {
+        let (row, earlier) = self.data.split_at(self.data.len() - self.operand_len);
+        let joined = (!earlier.is_empty()).then(|| merge(None, &[earlier, operand]).value);
+        let operand = joined.as_deref().unwrap_or(operand);
+        self.data = [row, operand].concat().into();
+        self.operand_len = operand.len();
+        self.merges += 1;
     }
 
     fn bytes(&self) -> usize {
@@ -389,6 +410,7 @@ impl Engine for RowCache {
                     data,
                     key_len: key.len(),
                     operand_len: 0,
+                    merges: 0,
                     has_value: found.is_some(),
                     is_read: true,
                     round: shard.round,

@@ -105,7 +105,7 @@ fn merges_are_folded_only_into_small_recently_read_rows() {
 }
 
 #[test]
-fn a_cached_row_outlives_one_merge_between_two_reads() {
+fn a_cached_row_outlives_a_few_merges_between_two_reads() {
     let cache = cached(&MemoryDisk::new(), 1 << 20);
     let merge_column = |column: u32| {
         let operand = cell_bytes(column, 1, "v".repeat(JOINED_BYTES_MAX));
@@ -122,9 +122,10 @@ fn a_cached_row_outlives_one_merge_between_two_reads() {
         merge_column(column);
         assert!(is_hit() && is_hit());
     }
-    merge_column(4);
-    merge_column(5);
-    assert!(!is_hit());
+    for merges in [UNREAD_MERGES_MAX, UNREAD_MERGES_MAX, UNREAD_MERGES_MAX + 1] {
+        (0..merges).for_each(|number| merge_column(4 + u32::from(number % 2)));
+        assert_eq!(is_hit(), merges <= UNREAD_MERGES_MAX);
+    }
     commit_synced(&cache, |batch| batch.merge(Family::Rows, "k", "unreadable"));
     assert!(is_hit(), "the cache poisons the row as the engine does");
     commit_synced(&cache, |batch| batch.merge(Family::Rows, "k", ""));
@@ -162,6 +163,7 @@ fn memory_is_bounded_even_if_every_cached_row_is_hit_between_two_insertions() {
             data: entry_data(&number.to_be_bytes(), Some(&vec![0; 400].into())),
             key_len: 8,
             operand_len: 0,
+            merges: 0,
             has_value: true,
             is_read: true,
             round: shard.round,
