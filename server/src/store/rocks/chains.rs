@@ -49,18 +49,28 @@ impl Default for Chains {
     }
 }
 
-impl Chains {
-    /// Counts an operand for `key`. Returns whether the row should be collapsed now.
-    pub(super) fn is_full(&self, key: &[u8]) -> bool {
-        let chain = self.chain(key);
-        let length = chain.length.load(Relaxed) + 1;
-        let is_full = length >= chain.extra.load(Relaxed).saturating_add(CHAIN_MAX.into());
-        chain.length.store(if is_full { 0 } else { length }, Relaxed);
+impl Chain {
+    /// Returns whether the chain is full, and then starts a new one.
+    fn add_operand(&self) -> bool {
+        let length = self.length.load(Relaxed) + 1;
+        let is_full = length >= self.extra.load(Relaxed).saturating_add(CHAIN_MAX.into());
+        self.length.store(if is_full { 0 } else { length }, Relaxed);
         is_full
+    }
+}
+
+impl Chains {
+    /// Counts an operand for each key. Returns for each whether its row should be collapsed now.
+    pub(super) fn count<'k>(&self, keys: impl Iterator<Item = &'k [u8]>) -> Vec<bool> {
+        // Most slots are not in the CPU's cache. In a loop of their own, those misses overlap.
+        let chains: Vec<&Chain> = keys.map(|key| self.chain(key)).collect();
+        let are_full = chains.iter().map(|chain| chain.add_operand()).collect();
+        self.note_batch(chains.len());
+        are_full
     }
 
     /// Records the number of operands in a batch, and resets all counts if that is due.
-    pub(super) fn note_batch(&self, merges: usize) {
+    fn note_batch(&self, merges: usize) {
         if self.merges.fetch_add(merges, Relaxed) + merges > MERGES_KEPT {
             self.merges.store(0, Relaxed);
             let counts =
@@ -97,7 +107,7 @@ mod tests {
         let joined = |bytes: usize| {
             let mut count = 0;
             for _ in 0..10_000 {
-                if chains.is_full(b"k") {
+                if chains.count([&b"k"[..]].into_iter()) == [true] {
                     chains.note_joined(b"k", bytes);
                     count += 1;
                 }

@@ -151,14 +151,14 @@ impl RocksEngine {
             }
         }
         let chains = &self.chains;
-        let mut merges = 0;
+        let merged = batch.iter().filter(|(_, _, change)| matches!(change, StoreOp::Merge(_)));
+        let mut are_full = chains.count(merged.map(|(_, key, _)| key.as_ref())).into_iter();
         for of in Family::ALL {
             let family = self.family(of);
             for (key, change) in batch.changes(of) {
-                merges += usize::from(matches!(change, StoreOp::Merge(_)));
                 match change {
                     StoreOp::Put(value) => out.put_cf(family, key, value),
-                    StoreOp::Merge(operand) if chains.is_full(key) => {
+                    StoreOp::Merge(operand) if are_full.next() == Some(true) => {
                         match self.joined(family, key, operand) {
                             Some(value) => {
                                 chains.note_joined(key, value.len());
@@ -176,7 +176,6 @@ impl RocksEngine {
                 }
             }
         }
-        chains.note_batch(merges);
         Ok(out)
     }
 
