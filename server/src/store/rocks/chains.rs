@@ -15,6 +15,8 @@
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicU16, AtomicUsize};
 
+use smallvec::SmallVec;
+
 /// The chain length at which a small row is collapsed.
 pub(super) const CHAIN_MAX: u8 = 32;
 
@@ -26,6 +28,9 @@ const PLACES: usize = 1 << 16;
 /// All counts are reset after this many merges. Otherwise the other rows in a slot would eventually
 /// cause every row to be collapsed. By then a memtable flush has collapsed the chains anyway.
 const MERGES_KEPT: usize = PLACES * 4;
+
+/// A value for each key of a batch. Most batches need no allocation for it.
+type PerKey<T> = SmallVec<[T; 64]>;
 
 /// Counts operands by row.
 pub(super) struct Chains {
@@ -61,9 +66,9 @@ impl Chain {
 
 impl Chains {
     /// Counts an operand for each key. Returns for each whether its row should be collapsed now.
-    pub(super) fn count<'k>(&self, keys: impl Iterator<Item = &'k [u8]>) -> Vec<bool> {
+    pub(super) fn count<'k>(&self, keys: impl Iterator<Item = &'k [u8]>) -> PerKey<bool> {
         // Most slots are not in the CPU's cache. In a loop of their own, those misses overlap.
-        let chains: Vec<&Chain> = keys.map(|key| self.chain(key)).collect();
+        let chains: PerKey<&Chain> = keys.map(|key| self.chain(key)).collect();
         let are_full = chains.iter().map(|chain| chain.add_operand()).collect();
         self.note_batch(chains.len());
         are_full
@@ -107,7 +112,7 @@ mod tests {
         let joined = |bytes: usize| {
             let mut count = 0;
             for _ in 0..10_000 {
-                if chains.count([&b"k"[..]].into_iter()) == [true] {
+                if chains.count([&b"k"[..]].into_iter())[0] {
                     chains.note_joined(b"k", bytes);
                     count += 1;
                 }

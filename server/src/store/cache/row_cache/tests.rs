@@ -106,9 +106,11 @@ fn merges_are_folded_only_into_small_recently_read_rows() {
 
 #[test]
 fn a_cached_row_outlives_a_few_merges_between_two_reads() {
-    let cache = cached(&MemoryDisk::new(), 1 << 20);
-    let merge_column = |column: u32| {
-        let operand = cell_bytes(column, 1, "v".repeat(JOINED_BYTES_MAX));
+    let cache = cached(&MemoryDisk::new(), 4 << 20);
+    let mut timestamps = 1..;
+    let mut merge_column = |column: u32| {
+        let timestamp = timestamps.next().unwrap();
+        let operand = cell_bytes(column, timestamp, "v".repeat(JOINED_BYTES_MAX));
         commit_synced(&cache, |batch| batch.merge(Family::Rows, "k", operand));
     };
     let is_hit = || {
@@ -123,7 +125,7 @@ fn a_cached_row_outlives_a_few_merges_between_two_reads() {
         assert!(is_hit() && is_hit());
     }
     for merges in [UNREAD_MERGES_MAX, UNREAD_MERGES_MAX, UNREAD_MERGES_MAX + 1] {
-        (0..merges).for_each(|number| merge_column(4 + u32::from(number % 2)));
+        (0..merges).for_each(|number| merge_column(1 + u32::from(number % 2)));
         assert_eq!(is_hit(), merges <= UNREAD_MERGES_MAX);
     }
     commit_synced(&cache, |batch| batch.merge(Family::Rows, "k", "unreadable"));
