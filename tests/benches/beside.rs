@@ -26,6 +26,8 @@
 mod baseline;
 #[path = "beside/cassandra.rs"]
 mod cassandra;
+#[path = "beside/cpu.rs"]
+mod cpu;
 #[path = "beside/footprint.rs"]
 mod footprint;
 #[path = "beside/lockstep.rs"]

@@ -3,13 +3,14 @@
 //! The JVM compiles code while it runs, and a cold node uses several times the CPU of a warm one.
 //! The workloads of the mix are therefore repeated until their cost stops falling.
 
+use std::env;
 use std::net::IpAddr;
 use std::time::Duration;
-use std::{env, fs};
 
 use anyhow::{Context as _, Result};
 use harness::wait;
 
+use super::cpu;
 use super::lockstep::{self, Side};
 use super::median;
 use super::mix::{self, TURN_MAX, WORKLOADS};
@@ -22,9 +23,6 @@ const WINDOW: usize = 3;
 
 /// A cost that falls by less than this share is steady.
 const GAIN_MIN: f64 = 0.03;
-
-/// The unit of CPU times in `/proc`.
-const TICKS_PER_SECOND: f64 = 100.0;
 
 /// A running Cassandra cluster.
 #[derive(Clone)]
@@ -66,15 +64,8 @@ impl Cassandra {
 
     /// Returns the CPU time of all nodes. Unlike Starling's, they have no metric for it.
     pub(super) fn cpu_seconds(&self) -> Result<f64> {
-        let mut ticks = 0.0;
-        for pid in self.pids.split(',') {
-            let stat = fs::read_to_string(format!("/proc/{pid}/stat"))
-                .with_context(|| format!("CASSANDRA_PIDS: there is no process {pid:?}"))?;
-            // The command name may contain any character, and ends at the last parenthesis.
-            let fields = stat.rsplit(')').next().unwrap_or_default().split_whitespace();
-            ticks += fields.skip(11).take(2).map(str::parse::<f64>).sum::<Result<f64, _>>()?;
-        }
-        Ok(ticks / TICKS_PER_SECOND)
+        let seconds: Result<f64> = self.pids.split(',').map(cpu::process_seconds).sum();
+        seconds.context("CASSANDRA_PIDS")
     }
 }
 

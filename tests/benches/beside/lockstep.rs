@@ -16,7 +16,7 @@ use harness::cql::{self, Ask, Batch, BatchStatement, opcode};
 use harness::{Client, Cluster, Consistency, TestRng, admin, wait};
 
 use super::cassandra::Cassandra;
-use super::{Programs, RATIO_MAX};
+use super::{Programs, RATIO_MAX, cpu};
 
 /// The keyspace, for which `$` stands in a statement.
 const KEYSPACE: &str = "starling_lockstep";
@@ -81,8 +81,16 @@ pub(super) struct Usage {
     /// The number of requests to each side.
     requests: u32,
     elapsed: Duration,
-    /// The CPU time of all nodes of each side.
-    cpu_seconds: Vec<f64>,
+    /// The CPU time of each side.
+    cpu: Vec<CpuTime>,
+}
+
+/// The CPU time of all nodes of a side, in seconds.
+#[derive(Clone, Copy, Default)]
+struct CpuTime {
+    total: f64,
+    /// The part that flushes and compactions have taken. It is 0 for Cassandra.
+    compaction: f64,
 }
 
 impl Request {
@@ -175,13 +183,18 @@ impl Side {
         Ok(Self { name, size: 0, servers, clients, prepared, last_timestamp_us: 0 })
     }
 
-    fn cpu_seconds(&self) -> Result<f64> {
+    fn cpu_time(&self) -> Result<CpuTime> {
+        let mut time = CpuTime::default();
         match &self.servers {
             Servers::Starling(cluster) => {
-                cluster.addresses().into_iter().map(admin::cpu_seconds).sum()
+                for node in cluster.nodes() {
+                    time.total += admin::cpu_seconds(node.address())?;
+                    time.compaction += cpu::compaction_seconds(node.process_id()?)?;
+                }
             }
-            Servers::Cassandra(cassandra) => cassandra.cpu_seconds(),
+            Servers::Cassandra(cassandra) => time.total = cassandra.cpu_seconds()?,
         }
+        Ok(time)
     }
 
     /// Returns the id of a statement, which is prepared on all nodes when it is first used.
@@ -223,28 +236,36 @@ impl Side {
 impl Usage {
     /// Returns the CPU time of one request on a side.
     pub(super) fn cpu_us(&self, side: usize) -> f64 {
-        self.cpu_seconds[side] * 1e6 / f64::from(self.requests)
+        self.cpu[side].total * 1e6 / f64::from(self.requests)
     }
 
     /// Returns the CPU time of the first side as a share of another's.
     fn share_of(&self, side: usize) -> f64 {
-        self.cpu_seconds[0] / self.cpu_seconds[side]
+        self.cpu[0].total / self.cpu[side].total
+    }
+
+    /// Like [`Self::share_of`], but without flushes and compactions.
+    fn foreground_share_of(&self, side: usize) -> f64 {
+        let seconds = |time: CpuTime| time.total - time.compaction;
+        seconds(self.cpu[0]) / seconds(self.cpu[side])
     }
 
     fn add(&mut self, other: &Self) {
         self.requests += other.requests;
         self.elapsed += other.elapsed;
-        self.cpu_seconds.resize(other.cpu_seconds.len(), 0.0);
-        for (sum, seconds) in self.cpu_seconds.iter_mut().zip(&other.cpu_seconds) {
-            *sum += seconds;
+        self.cpu.resize(other.cpu.len(), CpuTime::default());
+        for (sum, time) in self.cpu.iter_mut().zip(&other.cpu) {
+            sum.total += time.total;
+            sum.compaction += time.compaction;
         }
     }
 
-    fn print(&self, name: &str) {
-        let sides = 0..self.cpu_seconds.len();
+    fn print(&self, name: &str, baseline: Option<usize>) {
+        let sides = 0..self.cpu.len();
         let costs = sides.clone().map(|side| format!("{:.1} µs", self.cpu_us(side)));
-        let shares = sides.skip(1).map(|side| format!("{:.2}", self.share_of(side)));
-        let cells: Vec<_> = costs.chain(shares).collect();
+        let shares = sides.skip(1).map(|side| self.share_of(side));
+        let shares = shares.chain(baseline.map(|side| self.foreground_share_of(side)));
+        let cells: Vec<_> = costs.chain(shares.map(|share| format!("{share:.2}"))).collect();
         let rate = f64::from(self.requests) / self.elapsed.as_secs_f64();
         println!("| {name} | {rate:.0} | {} |", cells.join(" | "));
     }
@@ -280,7 +301,7 @@ pub(super) fn fill(sides: &mut [Side], workload: &Workload, numbers: Range<usize
 
 /// Runs a workload for this time. Fails if more than one request in a hundred fails.
 pub(super) fn measure(sides: &mut [Side], workload: &Workload, time: Duration) -> Result<Usage> {
-    let sample = |sides: &[Side]| sides.iter().map(Side::cpu_seconds).collect::<Result<Vec<_>>>();
+    let sample = |sides: &[Side]| sides.iter().map(Side::cpu_time).collect::<Result<Vec<_>>>();
     let before = sample(sides)?;
     let begun = wait::now();
     let mut sent = 0;
@@ -293,19 +314,23 @@ pub(super) fn measure(sides: &mut [Side], workload: &Workload, time: Duration) -
         sent += workload.in_flight;
     }
     let elapsed = begun.elapsed();
-    let cpu_seconds = sample(sides)?.iter().zip(before).map(|(end, start)| end - start).collect();
+    let between = |(start, end): (CpuTime, CpuTime)| CpuTime {
+        total: end.total - start.total,
+        compaction: end.compaction - start.compaction,
+    };
+    let cpu = before.into_iter().zip(sample(sides)?).map(between).collect();
     if let Some(first) = failures.first() {
         let text = format!("{}: {} of {sent} failed, first {first}", workload.name, failures.len());
         ensure!(failures.len() * 100 <= sent, text);
         eprintln!("{text}");
     }
-    Ok(Usage { requests: u32::try_from(sent)?, elapsed, cpu_seconds })
+    Ok(Usage { requests: u32::try_from(sent)?, elapsed, cpu })
 }
 
-/// Gives each workload a turn in each pass, and prints the totals. The sides flush and compact in
-/// different turns, so only totals are comparable.
+/// Gives each workload a turn in each pass, and prints the totals.
 ///
-/// Returns the workloads that exceed [`RATIO_MAX`], each named after `title`.
+/// Returns the workloads that exceed [`RATIO_MAX`], each named after `title`. The sides flush and
+/// compact in different turns, so that time counts only for the sum of all workloads.
 pub(super) fn compare(
     title: &str,
     sides: &mut [Side],
@@ -326,10 +351,12 @@ pub(super) fn compare(
     let costs = sides.iter().map(|side| format!("CPU, {}", side.name));
     let shares = sides.iter().skip(1).map(|side| format!("share of {}", side.name));
     let head = [title.to_owned(), "a second".to_owned()].into_iter().chain(costs).chain(shares);
-    print_head(&head.collect::<Vec<_>>());
-
     let baseline = sides.iter().position(|side| side.name == BASELINE);
-    let is_slower = |usage: &Usage| baseline.is_some_and(|side| usage.share_of(side) > RATIO_MAX);
+    let foreground = baseline.map(|_| format!("share of {BASELINE}, without compactions"));
+    print_head(&head.chain(foreground).collect::<Vec<_>>());
+
+    let is_slower =
+        |usage: &Usage| baseline.is_some_and(|side| usage.foreground_share_of(side) > RATIO_MAX);
     let mut slower = Vec::new();
     for (workload, usage) in workloads.iter().zip(&mut usages) {
         if is_slower(usage) {
@@ -337,9 +364,12 @@ pub(super) fn compare(
             usage.add(&measure(sides, workload, turn * passes)?);
         }
         slower.extend(is_slower(usage).then(|| format!("{title}: {}", workload.name)));
-        usage.print(workload.name);
+        usage.print(workload.name, baseline);
     }
-    all.print("all workloads");
+    all.print("all workloads", baseline);
+    if baseline.is_some_and(|side| all.share_of(side) > RATIO_MAX) {
+        slower.push(format!("{title}: all workloads"));
+    }
     Ok(slower)
 }
 
