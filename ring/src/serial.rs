@@ -10,6 +10,7 @@
 //!
 //! Source: Lamport, "Paxos Made Simple" (2001).
 
+pub mod transaction;
 mod voters;
 
 use std::collections::BTreeMap;

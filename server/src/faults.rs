@@ -328,6 +328,50 @@ planted_bugs! {
     ForgetDamagedVotes = "forget_damaged_votes",
     /// The conditional writes of all tables and table epochs share one actor.
     ShareSerialActor = "share_serial_actor",
+    /// A leader lists its transaction as running only after it has all locks.
+    LockBeforeRecord = "lock_before_record",
+    /// A transaction does not lock the partitions that it only tests.
+    NoLockForCondition = "no_lock_for_condition",
+    /// A conditional statement does not wait for a lock.
+    WriteIgnoresLock = "write_ignores_lock",
+    /// A SERIAL read does not wait for a lock.
+    ReadIgnoresLock = "read_ignores_lock",
+    /// An old lock ends without a question to its decision group.
+    LockExpires = "lock_expires",
+    /// A running transaction is reported as ended, and its leader still commits it.
+    CommitUnchecked = "commit_unchecked",
+    /// An unlock also ends the lock of another transaction.
+    UnlockUnchecked = "unlock_unchecked",
+    /// A decision is released before its rows are written.
+    ForgetBeforeRows = "forget_before_rows",
+    /// An unlock is finished when one replica has its rows.
+    RowsAtOne = "rows_at_one",
+    /// A leader whose decision is in doubt unlocks without rows.
+    DoubtMeansAbort = "doubt_means_abort",
+    /// A transaction is answered as applied before its rows are written.
+    AnswerBeforeRows = "answer_before_rows",
+    /// A new term releases the locks and decisions that it has recovered.
+    TermDropsHeld = "term_drops_held",
+    /// A leader proposes its decision in a later term than that of its locks.
+    DecideInNewTerm = "decide_in_new_term",
+    /// A replaced proposer tells the fate of a transaction.
+    AskUnconfirmed = "ask_unconfirmed",
+    /// A replaced proposer reports that a lock is gone.
+    UnlockUnconfirmed = "unlock_unconfirmed",
+    /// A leader unlists its transaction while the decision is in flight.
+    AskBesideDecision = "ask_beside_decision",
+    /// A lock merges its rows at the proposer.
+    LockShowsRows = "lock_shows_rows",
+    /// The result of a transaction names only one false condition.
+    FirstFalseOnly = "first_false_only",
+    /// An unlock is skipped if its table epoch is not known yet.
+    FutureMeansEnded = "future_means_ended",
+    /// A backup retains the rows of transactions, but not those of single statements.
+    RetainOnlyDecisions = "retain_only_decisions",
+    /// A backup does not wait for the decisions that predate it.
+    BackupWithoutWait = "backup_without_wait",
+    /// Conditional writes do not pause while a backup is cut.
+    BackupWithoutPause = "backup_without_pause",
     /// Only one replica searches its index, whatever the level.
     SearchOneReplica = "search_one_replica",
     /// The rows that an index finds are read from only one replica.

@@ -45,6 +45,7 @@ mod statement;
 mod static_row;
 mod statistics;
 mod traced;
+mod transaction;
 mod truncate;
 mod views;
 mod write;

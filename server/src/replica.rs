@@ -62,7 +62,9 @@ pub use repair::missed_unhinted::MissedUnhinted;
 pub use repair::piece::{Piece, PieceSize};
 pub use repair::repair_rows::RepairRows;
 pub use repair::suspect_ranges::OldRow;
-pub use votes::{GroupId, GroupState, ProposedRows, Vote, VoteFailure};
+pub use votes::{
+    DecidedRows, GroupId, GroupState, Hold, LockOwner, ProposedRows, StoredHold, Vote, VoteFailure,
+};
 pub use write::apply::{Apply, IncomingRow};
 pub use write::failure::WriteFailure;
 pub use write::range_deletes::{RangeDelete, RangeDeletes};

@@ -12,6 +12,7 @@
 //! | `term`, `read`, `propose` | the steps of the protocol, on the proposer |
 //! | `acceptor`, `message`, `send` | the other side of these steps, and their transport |
 //! | `group` | the replicas of one instance of the protocol |
+//! | `transaction` | transactions across CQL partitions, which build on all of these |
 //! | `settle` | the terms that a move or a lost disk requires |
 //! | `upkeep` | discards finished proposals, recovers abandoned ones and deletes obsolete state |
 //!
@@ -34,6 +35,7 @@ mod select;
 mod send;
 mod settle;
 mod term;
+mod transaction;
 mod upkeep;
 mod view;
 
@@ -106,6 +108,12 @@ pub struct SerialCounters {
     pub preempted: Counter,
     /// Proposals of earlier terms that this node has finished.
     pub recovered: Counter,
+    /// Transactions that this node has committed as their leader.
+    pub transactions_committed: Counter,
+    /// Attempts of this leader that ended without a result, and were repeated.
+    pub transactions_restarted: Counter,
+    /// Locks and decisions that this node has ended because their leader did not.
+    pub transactions_recovered: Counter,
 }
 
 impl SerialLimits {

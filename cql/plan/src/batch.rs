@@ -3,8 +3,8 @@
 //! All changes to one CQL partition are one commit on each replica. An UNLOGGED batch is not atomic
 //! across partitions. A LOGGED batch is, by means of a batch log on other nodes. A COUNTER batch is
 //! an UNLOGGED batch on tables with counters. Among statements with the same timestamp, the later
-//! one wins because it has the greater operation id. A batch with conditions addresses one CQL
-//! partition, and is applied entirely or not at all.
+//! one wins because it has the greater operation id. A batch with conditions is applied entirely or
+//! not at all. If it addresses several CQL partitions, it is a transaction.
 
 use std::collections::BTreeMap;
 
@@ -137,10 +137,10 @@ pub(super) fn together<'a>(
     }
     let is_conditional = statements.clone().any(|(it, _)| it.target().is_conditional());
     let may_read = statements.clone().all(|(it, _)| it.may_read(request));
-    let mut binder = is_conditional.then(ConditionalBinder::default);
     let request = &if is_conditional { ConditionalBinder::context(request) } else { *request };
     let mut changes = ChangesOp::new(request.consistency, request).of_batch(count, request);
     changes = changes.logged(kind == BatchKind::Logged);
+    let mut binder = is_conditional.then(|| ConditionalBinder::new(changes.clone()));
     let mut earlier: Option<&Calls> = None;
     for (number, (statement, values)) in (0..).zip(statements) {
         let target = statement.target();
@@ -163,14 +163,15 @@ pub(super) fn together<'a>(
         if let Some((calls, earlier)) = values.calls().zip(earlier) {
             calls.advance_past(earlier);
         }
-        if let Some(binder) = &mut binder {
-            binder.add(target, (statement.verb(), statement.names_static()), values)?;
+        let request = statement_of(request, number);
+        match &mut binder {
+            Some(binder) => binder.add(statement, values, &request)?,
+            None => statement.change(values, &request, &mut changes)?,
         }
-        statement.change(values, &statement_of(request, number), &mut changes)?;
         earlier = values.calls().or(earlier);
     }
     if let Some(binder) = binder {
-        return Ok(binder.finish(changes, request));
+        return binder.finish(request);
     }
     if changes.is_empty() {
         return Ok(Plan::Nothing);

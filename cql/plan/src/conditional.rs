@@ -11,7 +11,7 @@
 //! Invariant: an applied write is stamped above everything in the rows that it tests or writes, so
 //! it wins whatever the proposer's clock shows.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -27,13 +27,13 @@ use super::error::PlanError;
 use super::found::FoundRows;
 use super::rows::LocalRows;
 
-/// A statement with IF, or a batch with at least one. It addresses one CQL partition of one table.
+/// A statement with IF, or what a batch with at least one does in one CQL partition of one table.
 #[derive(Debug, Clone)]
 pub struct ConditionalPlan {
     pub(super) table: Arc<Table>,
     pub(super) partition: PartitionPrefix,
     pub(super) inputs: BindInputs,
-    pub(super) conditions: BTreeMap<RowKey, RowCondition>,
+    pub(super) conditions: BTreeMap<RowKey, RowConditions>,
     /// The keys of the elements that the conditions test.
     pub(super) terms: Vec<Option<Vec<u8>>>,
     /// The columns that are shown if the statement is not applied.
@@ -61,6 +61,14 @@ pub struct BindInputs {
 }
 
 /// All conditions on one row.
+#[derive(Debug, Clone)]
+pub(super) struct RowConditions {
+    pub(super) condition: RowCondition,
+    /// The positions of their statements in the batch. Tests of columns have one each.
+    pub(super) statements: Vec<u16>,
+}
+
+/// What conditions require of a row.
 #[derive(Debug, Clone)]
 pub(super) enum RowCondition {
     Exists,
@@ -114,7 +122,7 @@ impl ConditionalPlan {
         actor: Actor,
     ) -> Result<Decision, DecideError> {
         let format = self.format.of_columns(&self.table, &[], self.terms.clone(), now_us)?;
-        if !self.holds(found, &format)? {
+        if !self.failed(found, &format)?.is_empty() {
             return Ok(Decision::NotApplied);
         }
         let latest = found.latest_time(&self.table, &self.rows, &self.ranges);
@@ -123,6 +131,18 @@ impl ConditionalPlan {
             format.common_value(key, &found.shown(key, self.table.conflict), column)
         };
         self.changes.resolve((found, &current), now_us, stamp_us, actor)
+    }
+
+    /// Returns the positions in the batch of the statements whose conditions are false.
+    ///
+    /// # Errors
+    /// Returns [`PlanError`] if the evaluation exceeds a limit.
+    pub fn failed_statements(
+        &self,
+        found: &FoundRows,
+        now_us: i64,
+    ) -> Result<BTreeSet<u16>, PlanError> {
+        self.failed(found, &self.format.of_columns(&self.table, &[], self.terms.clone(), now_us)?)
     }
 
     /// Returns the client's result and its warnings. If the statement was not applied, `found` must
@@ -164,19 +184,21 @@ impl ConditionalPlan {
         self.bound_bytes.saturating_add(self.changes.bytes())
     }
 
-    fn holds(&self, found: &FoundRows, format: &ResultFormat) -> Result<bool, PlanError> {
-        for (key, condition) in &self.conditions {
+    fn failed(&self, found: &FoundRows, format: &ResultFormat) -> Result<BTreeSet<u16>, PlanError> {
+        let mut failed = BTreeSet::new();
+        for (key, RowConditions { condition, statements }) in &self.conditions {
             let row = found.shown(key, self.table.conflict);
-            let holds = match condition {
-                RowCondition::Exists => format.live_versions(key, &row) > 0,
-                RowCondition::NotExists => format.live_versions(key, &row) == 0,
-                RowCondition::Columns(tests) => format.all_versions_pass(key, &row, tests)?,
-            };
-            if !holds {
-                return Ok(false);
+            match condition {
+                RowCondition::Exists if format.live_versions(key, &row) > 0 => {}
+                RowCondition::NotExists if format.live_versions(key, &row) == 0 => {}
+                RowCondition::Exists | RowCondition::NotExists => failed.extend(statements),
+                RowCondition::Columns(tests) => {
+                    let tests = format.failed_tests(key, &row, tests)?;
+                    failed.extend(tests.into_iter().map(|at| statements[at]));
+                }
             }
         }
-        Ok(true)
+        Ok(failed)
     }
 
     /// Returns the live rows that have conditions, or else the static row alone if it is live. The

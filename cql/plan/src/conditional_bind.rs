@@ -1,4 +1,4 @@
-//! Collects the conditions of a statement or batch, and checks that it addresses one CQL partition.
+//! Collects the conditions and the changes of a statement or batch, by CQL partition.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,20 +10,32 @@ use super::answer::FormatInputs;
 use super::bind::BoundValues;
 use super::changes::ChangesOp;
 use super::condition::ConditionPlan;
-use super::conditional::{BindInputs, ConditionalPlan, RowCondition};
+use super::conditional::{BindInputs, ConditionalPlan, RowCondition, RowConditions};
 use super::context::BindContext;
 use super::error::{ConditionError, PlanError};
 use super::expiry::expiry_clock_us;
+use super::modification::Modification;
 use super::plan::Plan;
-use super::using::Verb;
-use super::write::WriteTarget;
+use super::transaction::{TRANSACTION_BYTES_MAX, TRANSACTION_PARTITIONS_MAX, TransactionPlan};
 
-/// Builds a [`ConditionalPlan`] from the statements of one request.
-#[derive(Debug, Default)]
+/// Builds the plan of a request with conditions from its statements.
+#[derive(Debug)]
 pub(super) struct ConditionalBinder {
-    /// The table and the CQL partition of the first statement.
-    target: Option<(Arc<Table>, PartitionPrefix)>,
-    conditions: BTreeMap<RowKey, RowCondition>,
+    /// The changes that each partition begins with.
+    no_changes: ChangesOp,
+    /// In the order of their first statements.
+    partitions: Vec<PartitionBinder>,
+    /// The position of the next statement.
+    position: u16,
+}
+
+/// Builds the [`ConditionalPlan`] of one CQL partition.
+#[derive(Debug)]
+struct PartitionBinder {
+    table: Arc<Table>,
+    partition: PartitionPrefix,
+    changes: ChangesOp,
+    conditions: BTreeMap<RowKey, RowConditions>,
     terms: Vec<Option<Vec<u8>>>,
     /// The columns that the conditions name, in order and with repetitions.
     tested: Vec<ColumnId>,
@@ -42,51 +54,101 @@ impl ConditionalBinder {
         BindContext { now_us, client_timestamp_us: None, short_stamp: None, ..*request }
     }
 
-    /// Adds a statement, which need not have a condition.
+    pub(super) fn new(no_changes: ChangesOp) -> Self {
+        Self { no_changes, partitions: Vec::with_capacity(1), position: 0 }
+    }
+
+    /// Adds a statement, which need not have a condition. `request` is from [`Self::context`].
     pub(super) fn add(
         &mut self,
-        target: &WriteTarget,
-        (verb, names_static): (Verb, bool),
+        statement: &Modification,
         values: &BoundValues<'_>,
+        request: &BindContext<'_>,
     ) -> Result<(), PlanError> {
+        let target = statement.target();
         if target.using.has_timestamp() {
             return Err(ConditionError::BatchTimestamp.into());
         }
         if target.using.has_context() {
             return Err(ConditionError::Context.into());
         }
-        target.key.refuse_in(verb)?;
-        let partition = target.key.bind_partition(values)?;
-        let first = || (Arc::clone(&target.table), partition.clone());
-        let (table, first_partition) = self.target.get_or_insert_with(first);
-        if table.id != target.table.id {
-            return Err(ConditionError::Tables.into());
+        if target.table.conflict.has_counters() {
+            return Err(ConditionError::Counters.into());
         }
-        if *first_partition != partition {
-            return Err(ConditionError::Partitions.into());
-        }
+        target.key.refuse_in(statement.verb())?;
+        let position = self.position;
+        self.position = position.saturating_add(1);
+        let binder = self.partition(&target.table, target.key.bind_partition(values)?)?;
         if let Some(condition) = &target.condition {
-            self.names_static |= names_static;
+            binder.names_static |= statement.names_static();
             for key in target.key.bind_rows(values, 1)? {
-                self.add_condition(condition, &key, values)?;
+                binder.add_condition((condition, position), &key, values)?;
             }
         }
-        self.bound_bytes = self.bound_bytes.max(values.spent());
+        binder.bound_bytes = binder.bound_bytes.max(values.spent());
+        statement.change(values, request, &mut binder.changes)?;
+        if self.partitions.len() > 1 {
+            let all = self.partitions.iter().map(|binder| &binder.changes);
+            ChangesOp::check_together(all, TRANSACTION_BYTES_MAX)?;
+        }
         Ok(())
     }
 
-    /// Returns the plan that makes `changes` if the conditions hold.
-    pub(super) fn finish(self, changes: ChangesOp, request: &BindContext<'_>) -> Plan {
-        let shown = self.shown(changes.is_batch());
-        let Self { target, conditions, terms, names_static, bound_bytes, .. } = self;
-        let Some((table, partition)) = target else { return Plan::Nothing };
+    /// Returns the plan that makes the changes if the conditions hold.
+    pub(super) fn finish(mut self, request: &BindContext<'_>) -> Result<Plan, PlanError> {
+        if self.partitions.len() <= 1 {
+            let only = self.partitions.pop().map(|binder| Box::new(binder.finish(request)));
+            return Ok(only.map_or(Plan::Nothing, Plan::Conditional));
+        }
+        // Each statement computes with the value from before the batch. A transfer from an account
+        // to itself would therefore only add the amount.
+        for binder in &self.partitions {
+            if let Some(column) = binder.changes.column_computed_twice() {
+                return Err(ConditionError::ComputedTwice { column: column.name.clone() }.into());
+            }
+        }
+        let partitions = self.partitions.into_iter().map(|binder| binder.finish(request));
+        Ok(Plan::Transaction(Box::new(TransactionPlan::new(partitions.collect()))))
+    }
+
+    fn partition(
+        &mut self,
+        table: &Arc<Table>,
+        partition: PartitionPrefix,
+    ) -> Result<&mut PartitionBinder, PlanError> {
+        if let Some(at) = self.partitions.iter().position(|known| known.partition == partition) {
+            return Ok(&mut self.partitions[at]);
+        }
+        if self.partitions.first().is_some_and(|first| first.table.keyspace != table.keyspace) {
+            return Err(ConditionError::Keyspaces.into());
+        }
+        if self.partitions.len() == TRANSACTION_PARTITIONS_MAX {
+            return Err(ConditionError::Partitions { max: TRANSACTION_PARTITIONS_MAX }.into());
+        }
+        Ok(self.partitions.push_mut(PartitionBinder {
+            table: Arc::clone(table),
+            partition,
+            changes: self.no_changes.clone(),
+            conditions: BTreeMap::new(),
+            terms: Vec::new(),
+            tested: Vec::new(),
+            names_static: false,
+            bound_bytes: 0,
+        }))
+    }
+}
+
+impl PartitionBinder {
+    fn finish(self, request: &BindContext<'_>) -> ConditionalPlan {
+        let shown = self.shown();
+        let Self { table, partition, changes, conditions, terms, names_static, .. } = self;
         let changes = changes.defer();
         let (mut rows, ranges) = changes.footprint(&partition);
         rows.extend(conditions.keys().cloned());
         let shows_static = names_static || conditions.keys().any(RowKey::is_static);
         rows.extend(shows_static.then(|| partition.static_row()));
         let BindContext { wall_us, write_time_us, operation, .. } = *request;
-        Plan::Conditional(Box::new(ConditionalPlan {
+        ConditionalPlan {
             table,
             partition,
             inputs: BindInputs { wall_us, write_time_us, operation },
@@ -98,41 +160,51 @@ impl ConditionalBinder {
             changes,
             rows: rows.into_iter().collect(),
             ranges,
-            bound_bytes,
-        }))
+            bound_bytes: self.bound_bytes,
+        }
     }
 
     fn add_condition(
         &mut self,
-        condition: &ConditionPlan,
+        (condition, position): (&ConditionPlan, u16),
         key: &RowKey,
         values: &BoundValues<'_>,
     ) -> Result<(), PlanError> {
         let columns = match condition {
-            ConditionPlan::Exists => return self.require(key.clone(), RowCondition::Exists),
-            ConditionPlan::NotExists => return self.require(key.clone(), RowCondition::NotExists),
+            ConditionPlan::Exists => {
+                return self.require(key.clone(), RowCondition::Exists, position);
+            }
+            ConditionPlan::NotExists => {
+                return self.require(key.clone(), RowCondition::NotExists, position);
+            }
             ConditionPlan::Columns(columns) => columns,
         };
         for column in columns {
             let test = column.bind(values, &mut self.terms)?;
             let key = if column.is_static { key.partition().static_row() } else { key.clone() };
-            self.require(key, RowCondition::Columns(vec![test]))?;
+            self.require(key, RowCondition::Columns(vec![test]), position)?;
             self.tested.push(column.column);
         }
         Ok(())
     }
 
     /// Adds a condition on a row. All conditions on one row must be of one kind.
-    fn require(&mut self, key: RowKey, condition: RowCondition) -> Result<(), PlanError> {
+    fn require(
+        &mut self,
+        key: RowKey,
+        condition: RowCondition,
+        position: u16,
+    ) -> Result<(), PlanError> {
         use RowCondition::{Columns, Exists, NotExists};
         let known = match self.conditions.entry(key) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(place) => {
-                place.insert(condition);
+                place.insert(RowConditions { condition, statements: vec![position] });
                 return Ok(());
             }
         };
-        let kinds = match (known, condition) {
+        known.statements.push(position);
+        let kinds = match (&mut known.condition, condition) {
             (Columns(tests), Columns(more)) => {
                 tests.extend(more);
                 return Ok(());
@@ -147,9 +219,10 @@ impl ConditionalBinder {
 
     /// Returns the columns of a result that was not applied: all of them after IF EXISTS or IF NOT
     /// EXISTS, and otherwise the tested ones. A batch shows the primary key first.
-    fn shown(&self, is_batch: bool) -> Vec<ColumnId> {
-        let columns = self.target.iter().flat_map(|(table, _)| &table.columns);
-        if self.conditions.values().any(|it| !matches!(it, RowCondition::Columns(_))) {
+    fn shown(&self) -> Vec<ColumnId> {
+        let is_batch = self.changes.is_batch();
+        let columns = self.table.columns.iter();
+        if self.conditions.values().any(|it| !matches!(it.condition, RowCondition::Columns(_))) {
             return columns.map(|column| column.id).collect();
         }
         let key = columns.filter(|column| is_batch && column.kind.is_key()).map(|column| column.id);

@@ -343,7 +343,7 @@ impl KeyPlan {
         values: &BoundValues<'_>,
     ) -> Result<PartitionPrefix, PlanError> {
         let only = self.bind_partitions(values, 1)?.pop();
-        Ok(only.ok_or(ConditionError::Partitions)?.1)
+        Ok(only.ok_or(ConditionError::In { key: "partition key", statements: "updates" })?.1)
     }
 
     /// Binds the CQL partitions, sorted by partition key value.

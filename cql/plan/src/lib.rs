@@ -67,6 +67,7 @@ mod static_read;
 mod static_write;
 mod system;
 mod total;
+mod transaction;
 mod update;
 mod using;
 mod view;
@@ -115,4 +116,5 @@ pub use system::{
     CallStats, ChangeLogStats, DroppedTableStats, Measured, UsageStats, partition_key_text,
 };
 pub use system::{CopyContent, CopyEntry, LocalCopy, NodeCopy, RowLookup};
+pub use transaction::{TRANSACTION_BYTES_MAX, TRANSACTION_PARTITIONS_MAX, TransactionPlan};
 pub use view_filter::view_filter;

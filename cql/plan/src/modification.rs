@@ -86,10 +86,9 @@ impl Modification {
         let level = target.using.write_level(request.consistency)?;
         let mut changes = ChangesOp::new(level, request);
         if target.is_conditional() {
-            let mut binder = ConditionalBinder::default();
-            self.change(values, &ConditionalBinder::context(request), &mut changes)?;
-            binder.add(target, (self.verb(), self.names_static()), values)?;
-            return Ok(binder.finish(changes, request));
+            let mut binder = ConditionalBinder::new(changes);
+            binder.add(self, values, &ConditionalBinder::context(request))?;
+            return binder.finish(request);
         }
         self.change(values, request, &mut changes)?;
         if changes.is_empty() {

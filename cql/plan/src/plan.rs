@@ -18,6 +18,7 @@ use super::idempotency::KeyRequest;
 use super::page::{PageOp, Round};
 use super::rows::LocalRows;
 use super::system::{ConflictsOp, NodeQuery, SystemAnswer};
+use super::transaction::TransactionPlan;
 
 /// The plan for one execution of a statement.
 #[derive(Debug, Clone)]
@@ -38,6 +39,8 @@ pub enum Plan {
     Write(Box<WritePlan>),
     /// Write rows of one CQL partition if conditions hold.
     Conditional(Box<ConditionalPlan>),
+    /// Write rows of several CQL partitions together if conditions hold.
+    Transaction(Box<TransactionPlan>),
     /// Read one row.
     ReadRow(Box<ReadRowPlan>),
     /// Read one page of a set of row ranges.
@@ -168,6 +171,9 @@ impl Plan {
         match self {
             Self::Write(plan) => plan.changes.partitions(),
             Self::Conditional(plan) => [plan.partition().clone()].into(),
+            Self::Transaction(plan) => {
+                plan.partitions().iter().map(|plan| plan.partition().clone()).collect()
+            }
             Self::ReadRow(plan) => [plan.key.partition()].into(),
             _ => BTreeSet::new(),
         }
@@ -179,6 +185,7 @@ impl Plan {
         match self {
             Self::Write(plan) => plan.changes.budget().spent(),
             Self::Conditional(plan) => plan.bytes(),
+            Self::Transaction(plan) => plan.bytes(),
             Self::ReadRow(plan) => plan.answer.bound_bytes(),
             Self::ReadPartition(plan) => plan.page.bound_bytes(),
             Self::ReadChanges(plan) => plan.bound_bytes(),

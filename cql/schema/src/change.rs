@@ -15,6 +15,7 @@ pub use self::error::ChangeError;
 use super::access::{self, Access, Actor, RestoredRoles, RoleChange, SecureStep};
 use super::alter::{Alteration, truncate};
 use super::change_log::{self, ChangeLogs, LogId, LostEntries};
+use super::decision_groups::{self, DecisionGroups};
 use super::index_change::{self, IndexSpec};
 use super::layout::{DatacenterOwners, Layout, Leaving, PartitionState};
 use super::replacement::{ReplacementChange, Replacements};
@@ -264,6 +265,13 @@ pub enum MetadataChange {
         /// The stores whose nodes have just responded with this release.
         upgraded: Vec<StoreId>,
     },
+    /// Prepares a keyspace for its first transaction.
+    AddDecisionGroups {
+        /// The keyspace name.
+        keyspace: String,
+        /// A random number.
+        drawn: u32,
+    },
 }
 
 /// The default weight of a member.
@@ -334,6 +342,7 @@ impl InitialMetadata {
             waits: Waits::default(),
             replacements: Replacements::default(),
             changes: Changes::default(),
+            decision_groups: DecisionGroups::default(),
             is_upgraded: self.is_upgraded,
         }
     }
@@ -448,6 +457,7 @@ impl MetadataChange {
             | Self::Replacement(_)
             | Self::SetAcceptors(_)
             | Self::FinishUpgrade { .. }
+            | Self::AddDecisionGroups { .. }
             | Self::RestoreRoles(_)
             | Self::Role(_) => false,
             Self::OnBehalfOf { change, .. } | Self::WithLog(change) => change.may_grow_schema(),
@@ -552,6 +562,9 @@ impl MetadataChange {
                 next.is_upgraded |= next.may_finish_upgrade(upgraded);
                 Ok(())
             }
+            Self::AddDecisionGroups { keyspace, drawn } => {
+                decision_groups::add(next, keyspace, *drawn)
+            }
             Self::ConfirmLog(id) => {
                 change_log::confirm(next, *id);
                 Ok(())
@@ -591,6 +604,7 @@ fn drop_keyspace(
     if dropped.is_none() && !if_exists {
         return Err(ChangeError::NoKeyspace { keyspace: name.to_owned() });
     }
+    next.decision_groups.remove(name);
     for layout in &mut next.layouts {
         layout.strategies.remove(name);
         layout.skipped.remove(name);

@@ -27,6 +27,7 @@ mod alter;
 mod change;
 mod change_log;
 mod copy_change;
+mod decision_groups;
 mod encoded;
 mod index;
 mod index_change;
@@ -60,6 +61,7 @@ pub use alter::{Alteration, TableOptions};
 pub use change::{ChangeDeclined, ChangeError, InitialMetadata, MetadataChange, WEIGHT};
 pub use change_log::{CDC, ChangeLog, ChangeLogs, LogId, LostEntries};
 pub use copy_change::{ReplicaMutation, removes_only};
+pub use decision_groups::DecisionGroups;
 pub use encoded::EncodedMetadata;
 pub use index::{
     Analyzer, Index, IndexClass, IndexId, IndexSearch, IndexTarget, Indexer, NearestSearch,

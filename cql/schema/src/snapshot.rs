@@ -8,6 +8,7 @@ use ring::{HostId, PartitionId, Placement, Ring, RingError};
 use uuid::Uuid;
 
 use super::access::RightsByRole;
+use super::decision_groups::DecisionGroups;
 use super::layout::KeyspacePlacements;
 use super::legacy;
 use super::stored::to_bytes;
@@ -25,6 +26,8 @@ pub struct KeyspaceEntry {
     pub tables: BTreeMap<String, Arc<Table>>,
     /// The read-only tables of the materialized views, by name.
     pub views: BTreeMap<String, Arc<Table>>,
+    /// The table without rows that stands for the [`DecisionGroups`], after the first transaction.
+    pub decisions: Option<Arc<Table>>,
 }
 
 /// An immutable view of one metadata epoch. It is built once per change, and a request uses the
@@ -99,7 +102,7 @@ impl Snapshot {
         // Both maps are sorted by keyspace name.
         let keyspaces = value.schema.keyspaces.values().zip(placements);
         let keyspaces: BTreeMap<_, _> = keyspaces
-            .map(|(keyspace, (name, placement))| (name, entry(keyspace, placement)))
+            .map(|(keyspace, (name, placement))| (name, entry(&value, keyspace, placement)))
             .collect();
         let tables = keyspaces
             .values()
@@ -139,6 +142,18 @@ impl Snapshot {
     #[inline]
     pub fn table_by_id(&self, id: TableId) -> Option<&Arc<Table>> {
         self.tables.get(&id)
+    }
+
+    /// Returns the table of a Paxos group, if its table epoch is current. Unlike
+    /// [`Self::table_by_id`], this also finds the [`KeyspaceEntry::decisions`].
+    pub fn table_of_group(&self, table_epoch: crate::TableEpoch) -> Option<&Arc<Table>> {
+        let is_current = |table: &&Arc<Table>| table.epoch == table_epoch.epoch;
+        match TableId(table_epoch.table) {
+            DecisionGroups::TABLE => {
+                self.keyspaces.values().flat_map(|entry| &entry.decisions).find(is_current)
+            }
+            id => self.tables.get(&id).filter(is_current),
+        }
     }
 
     /// Returns whether `table_epoch` is a past, the current or a future epoch of table `id`.
@@ -219,7 +234,7 @@ impl Snapshot {
     }
 }
 
-fn entry(keyspace: &Keyspace, placement: Arc<Placement>) -> KeyspaceEntry {
+fn entry(value: &ClusterMetadata, keyspace: &Keyspace, placement: Arc<Placement>) -> KeyspaceEntry {
     let tables: BTreeMap<_, _> = keyspace
         .tables
         .iter()
@@ -227,7 +242,8 @@ fn entry(keyspace: &Keyspace, placement: Arc<Placement>) -> KeyspaceEntry {
         .collect();
     let views = tables.values().flat_map(|base| base.views.iter().map(move |it| it.table(base)));
     let views = views.map(|view| (view.name.clone(), Arc::new(view))).collect();
-    KeyspaceEntry { keyspace: keyspace.clone(), placement, tables, views }
+    let decisions = value.decision_groups.table(&keyspace.name);
+    KeyspaceEntry { keyspace: keyspace.clone(), placement, tables, views, decisions }
 }
 
 /// Hashes the schema as drivers see it. Table epochs are excluded, because TRUNCATE is not a schema

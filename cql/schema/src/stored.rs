@@ -142,6 +142,7 @@ mod tests {
         let mut value = ClusterMetadata::decode(&old).unwrap();
         value.is_upgraded = true;
         value.layouts[0].skipped.insert("app".to_owned(), vec![host(2)]);
+        crate::decision_groups::add(&mut value, "app", 7).unwrap();
         value.access = Arc::new(crate::access::Access::secured());
         let identities = &mut Arc::make_mut(&mut value.access).identities;
         identities.insert("spiffe://x/a".to_owned(), crate::access::ADMIN.to_owned());

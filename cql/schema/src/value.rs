@@ -12,6 +12,7 @@ use uuid::Uuid;
 use super::access::Access;
 use super::change::ChangeDeclined;
 use super::change_log::ChangeLogs;
+use super::decision_groups::DecisionGroups;
 use super::layout::{Layout, Leaving, PartitionState};
 use super::replacement::Replacements;
 use super::tables::Schema;
@@ -112,6 +113,8 @@ pub struct ClusterMetadata {
     pub replacements: Replacements,
     /// The ids of the most recent changes.
     pub changes: Changes,
+    /// The keyspaces that have run a transaction.
+    pub decision_groups: DecisionGroups,
     /// Whether all members have run this release, so that the cluster may use everything that is
     /// new in it. No node can then go back. The format's version byte stores this.
     #[serde(skip)]

@@ -79,7 +79,7 @@ impl Front {
                 }
                 (false, now_us, Vec::new())
             }
-            SerialOutcome::Read { .. } => return Err(unreadable()),
+            _ => return Err(unreadable()),
         };
         context.note(|| format!("The proposer has answered: [applied] = {is_applied}"));
         let (rows, more_warnings) = plan.answer(is_applied, &found, now_us)?;
@@ -136,12 +136,8 @@ impl Front {
     ///
     /// # Errors
     /// The message for the client. The schema may have changed since the coordinator bound it.
-    pub fn bind_forwarded(&self, encoded: &[u8]) -> Result<Box<ConditionalPlan>, String> {
-        match self.plan_forwarded(encoded) {
-            Ok(Plan::Conditional(plan)) => Ok(plan),
-            Ok(_) => Err(unreadable().message),
-            Err(error) => Err(error.message),
-        }
+    pub fn bind_forwarded(&self, encoded: &[u8]) -> Result<Plan, String> {
+        self.plan_forwarded(encoded).map_err(|error| error.message)
     }
 
     fn plan_forwarded(&self, encoded: &[u8]) -> Result<Plan, ErrorReply> {
@@ -178,7 +174,8 @@ impl Front {
         Ok((prepared, Values::decode(values, *has_named_values).map_err(|_| unreadable())?))
     }
 
-    fn encode_request(
+    /// Encodes a request for the nodes that bind it again. `plan` is any of its partitions.
+    pub(super) fn encode_request(
         &self,
         plan: &ConditionalPlan,
         request: &InFlightRequest,
@@ -229,7 +226,7 @@ impl ForwardedStatement {
     }
 }
 
-fn unreadable() -> ErrorReply {
+pub(super) fn unreadable() -> ErrorReply {
     ErrorReply::new(
         ErrorKind::Server,
         "a message between the coordinator and the proposer is damaged",

@@ -66,7 +66,11 @@ impl Front {
         }
         let plan = self.bind(&mut request, recent, memory);
         request.series = plan.as_ref().ok().and_then(series_of);
-        if let Ok(plan @ (Plan::ReadRow(_) | Plan::Write(_) | Plan::Conditional(_))) = &plan {
+        if let Ok(
+            plan
+            @ (Plan::ReadRow(_) | Plan::Write(_) | Plan::Conditional(_) | Plan::Transaction(_)),
+        ) = &plan
+        {
             self.sample_keys(!matches!(plan, Plan::ReadRow(_)), || plan.partitions());
         }
         if plan.as_ref().is_ok_and(changes_data) && request.context.client.pauses.was_paused() {
@@ -89,6 +93,7 @@ impl Front {
                 }
             }
             Ok(Plan::Conditional(plan)) => return self.defer(request, Work::Conditional(plan)),
+            Ok(Plan::Transaction(plan)) => return self.defer(request, Work::Transaction(plan)),
             Ok(Plan::ReadRow(plan)) => return self.start_read(request, plan, outbox),
             Ok(Plan::Write(plan)) => return self.start_write(request, *plan, memory, outbox),
             Ok(Plan::ReadPartition(plan)) => return self.defer(request, Work::ReadPage(plan)),
@@ -115,7 +120,9 @@ impl Front {
     pub(super) fn finish(&self, (mut request, mut done): Attempt) -> Finish {
         let is_outdated = !request.prepared.iter().all(|it| self.is_current(it));
         if is_outdated && !is_final(&request, &done) && !would_count_twice(&request.prepared) {
-            request.has_written |= is_write(&request) && has_several_tables(&request.prepared);
+            request.has_written |= is_write(&request)
+                && !is_conditional(&request)
+                && has_several_tables(&request.prepared);
             if request.is_cancelled() {
                 done = done.and(Err(cancelled()));
             } else if request.attempts < ATTEMPTS_MAX {
@@ -220,11 +227,10 @@ impl Front {
 /// Whether a logged batch or a conditional statement may have taken effect, and so must not be
 /// executed again. Its rows in tables that were truncated meanwhile are gone, as if it had run first.
 fn is_final(request: &InFlightRequest, done: &Result<Done, ErrorReply>) -> bool {
-    let is_conditional = request.series == Some((Operation::Write, types::Consistency::Serial));
     match done.as_ref().map_err(|error| &error.kind) {
         Ok(done) => done.is_final,
         Err(ErrorKind::WriteTimeout { write_type, .. }) => {
-            is_conditional || *write_type == wire::WriteType::Batch
+            is_conditional(request) || *write_type == wire::WriteType::Batch
         }
         Err(_) => false,
     }
@@ -240,6 +246,10 @@ fn has_several_tables(statements: &[Arc<Prepared>]) -> bool {
     statements.iter().flat_map(|it| it.table_epochs()).collect::<BTreeSet<_>>().len() > 1
 }
 
+fn is_conditional(request: &InFlightRequest) -> bool {
+    request.series == Some((Operation::Write, types::Consistency::Serial))
+}
+
 fn is_write(request: &InFlightRequest) -> bool {
     matches!(request.series, Some((Operation::Write, _)))
 }
@@ -247,14 +257,21 @@ fn is_write(request: &InFlightRequest) -> bool {
 fn changes_data(plan: &Plan) -> bool {
     matches!(
         plan,
-        Plan::Write(_) | Plan::Conditional(_) | Plan::Schema(_) | Plan::Role(_) | Plan::Truncate(_)
+        Plan::Write(_)
+            | Plan::Conditional(_)
+            | Plan::Transaction(_)
+            | Plan::Schema(_)
+            | Plan::Role(_)
+            | Plan::Truncate(_)
     )
 }
 
 fn series_of(plan: &Plan) -> Option<(Operation, types::Consistency)> {
     match plan {
         Plan::Write(plan) => Some((Operation::Write, plan.changes.level())),
-        Plan::Conditional(_) => Some((Operation::Write, types::Consistency::Serial)),
+        Plan::Conditional(_) | Plan::Transaction(_) => {
+            Some((Operation::Write, types::Consistency::Serial))
+        }
         Plan::ReadRow(plan) => Some((Operation::ReadRow, plan.level)),
         Plan::ReadPartition(plan) => Some((Operation::ReadPage, plan.level)),
         _ => None,

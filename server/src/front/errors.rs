@@ -221,7 +221,13 @@ pub(super) fn of_conditional(error: &SerialError, table: &Table) -> ErrorReply {
             let write_type = WriteType::Simple;
             ErrorKind::WriteTimeout { consistency, received, required, write_type }
         }
+        SerialError::Unfinished { required } => {
+            let write_type = WriteType::Batch;
+            ErrorKind::WriteTimeout { consistency, received, required, write_type }
+        }
         SerialError::Unsupported(_)
+        | SerialError::Conflict
+        | SerialError::TooManyHolds
         | SerialError::Declined(_)
         | SerialError::Timeout
         | SerialError::QueueFull

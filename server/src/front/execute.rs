@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use plan::{
     ChangeStreamPlan, ChangesRead, ConditionalPlan, ConflictsOp, NodeQuery, ReadPartitionPlan,
-    ReadRowPlan, RolePlan, SchemaPlan, TruncatePlan, WritePlan,
+    ReadRowPlan, RolePlan, SchemaPlan, TransactionPlan, TruncatePlan, WritePlan,
 };
 use schema::access::Proof;
 use schema::{MetadataChange, Pushdown, RowKey};
@@ -42,6 +42,7 @@ pub(super) enum Work {
     ReadAndWrite(Box<(ChangesRead, WritePlan)>),
     Write(Box<ReadyWrites>),
     Conditional(Box<ConditionalPlan>),
+    Transaction(Box<TransactionPlan>),
     Schema(Box<SchemaPlan>),
     Role(Box<RolePlan>),
     Truncate(Box<TruncatePlan>),
@@ -80,6 +81,7 @@ impl Front {
                 Box::pin(writes.execute(&context.client.pauses, coordinator)).await
             }
             Work::Conditional(plan) => Box::pin(self.write_conditional(plan.into(), request)).await,
+            Work::Transaction(plan) => Box::pin(self.transact(plan.into(), request)).await,
             Work::Schema(plan) => match Box::pin(self.change_schema(*plan, context)).await {
                 unchanged @ Ok(Done { outcome: Outcome::Void, .. }) => unchanged,
                 done => audited(Event::SchemaChange, done),

@@ -11,6 +11,7 @@
 //! its fsync.
 
 mod cache;
+mod hold;
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -24,6 +25,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 
 pub(super) use self::cache::GroupCache;
+pub use self::hold::{DecidedRows, Hold, LockOwner, StoredHold};
 use super::faults::Rule;
 use super::{Apply, Replica, WriteFailure};
 use crate::faults::plant;
@@ -55,7 +57,7 @@ pub struct GroupId {
 pub struct ProposedRows {
     /// When the rows were first proposed, by the proposer's wall clock, in microseconds.
     pub created_us: i64,
-    /// The keys and rows, as a [`RowList`].
+    /// The keys and rows, as a [`RowList`], or else a [`Hold`].
     pub rows: Bytes,
 }
 
@@ -73,7 +75,8 @@ pub enum Vote {
     Accept {
         /// The proposal.
         proposal: Proposal<Bytes, ProposedRows>,
-        /// Whether its term is established. If not, the proposal is being recovered.
+        /// Whether its term is established. It is false for a proposal that finishes an earlier
+        /// one, and may therefore use the disk's reserve: one that is recovered, or ends a lock.
         is_established: bool,
         /// The earlier proposals of the term that can be discarded.
         progress: Progress,
@@ -141,7 +144,7 @@ impl Replica {
         is_current: impl FnOnce(StoreId) -> bool + Send + 'static,
     ) -> VoteOutcome {
         let apply = match &vote {
-            Vote::Accept { proposal, .. } => {
+            Vote::Accept { proposal, .. } if !proposal.value.is_held() => {
                 let rows = RowList::read(proposal.value.rows.clone()).ok_or(WriteFailure::Damaged);
                 rows.and_then(|rows| self.to_apply(rows, Cause::Write, &[]))
                     .map_err(VoteFailure::Write)?
@@ -234,13 +237,15 @@ impl<F: FnOnce(StoreId) -> bool + Send + 'static> Mutation for Voting<F> {
     type Answer = VoteOutcome;
 
     fn size(&self) -> usize {
-        RECORD_BYTES + self.apply.as_ref().map_or(0, |apply| 2 * apply.size())
+        let Vote::Accept { proposal, .. } = &self.vote else { return RECORD_BYTES };
+        let applied = self.apply.as_ref().map(|apply| 2 * apply.size());
+        RECORD_BYTES + applied.unwrap_or(proposal.value.rows.len())
     }
 
     fn may_use_reserve(&self) -> bool {
         // An unfinished recovery would block the deletes that free the disk.
-        let is_recovery = matches!(self.vote, Vote::Accept { is_established: false, .. });
-        is_recovery || self.apply.as_ref().is_none_or(Mutation::may_use_reserve)
+        let is_new = matches!(self.vote, Vote::Accept { is_established: true, .. });
+        !is_new || self.apply.as_ref().is_some_and(Mutation::may_use_reserve)
     }
 
     fn run(self, txn: &mut WriteTxn<'_>) -> Self::Answer {

@@ -58,6 +58,16 @@ pub enum SerialError {
     /// The memory for the statement's rows was not free in time.
     #[error("too many statements on large rows are waiting for memory")]
     Overloaded,
+    /// A transaction did not get all its locks before its deadline.
+    #[error("the transaction could not lock all its partitions in time")]
+    Conflict,
+    #[error(
+        "the transaction is committed, but not all of its rows were written in time: they will \
+         follow"
+    )]
+    Unfinished { required: u32 },
+    #[error("too many transactions are running in one ring partition")]
+    TooManyHolds,
 }
 
 impl From<Unavailable> for SerialError {

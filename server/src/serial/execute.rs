@@ -15,6 +15,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use plan::{ConditionalPlan, DecideError, Decision, FoundRows};
 use repair::version::Actor;
+use ring::serial::transaction::Fate;
 use schema::{Order, RowCopy, RowKey, TableId};
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
@@ -22,8 +23,8 @@ use types::Consistency;
 
 use super::group::Group;
 use super::message::Failure;
-use super::propose::Commits;
-use super::queue::{Statement, Waiting};
+use super::propose::{Commits, Purpose};
+use super::queue::{Action, Answer, Statement, Waiting};
 use super::term::{Term, TermError};
 use super::{Serial, SerialError};
 use crate::coord::RowError;
@@ -33,7 +34,7 @@ use crate::peer::RowList;
 use crate::replica::ProposedRows;
 
 /// The pause before another term is tried after too few replicas confirmed one.
-const RETRY_PAUSE: Duration = Duration::from_millis(20);
+pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
 /// No further statement is evaluated once the earlier ones have written or returned this much.
 const SHARED_BYTES_MAX: usize = 256 << 10;
@@ -45,7 +46,8 @@ const PROPOSAL_DIVISOR: usize = 4;
 /// The number of rows per request when a range is read.
 const RANGE_PAGE_ROWS: u32 = 1_000;
 
-/// The result of a conditional statement or a SERIAL read.
+/// The result of a conditional statement, a SERIAL read, a transaction or one of its steps.
+/// Variants may only be appended.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SerialOutcome {
     /// The conditions held, and a quorum has the new rows.
@@ -68,6 +70,30 @@ pub enum SerialOutcome {
         /// The key after which the next page starts, if a range has more rows.
         resume_after: Option<Bytes>,
     },
+    /// The conditions of a transaction, or of one of its partitions, were evaluated. Nothing was
+    /// written.
+    Tested {
+        /// The positions of the statements whose conditions were false.
+        failed: BTreeSet<u16>,
+    },
+    /// One partition has failed a transaction. Nothing was written, and no other leader could help.
+    Aborted {
+        /// Its position in [`plan::TransactionPlan::partitions`].
+        partition: usize,
+        /// The error.
+        cause: SerialError,
+    },
+    /// The conditions of a transaction hold in this partition, which is now locked.
+    Locked {
+        /// What the transaction writes there if it commits, as a [`RowList`].
+        rows: Bytes,
+        /// Warnings for the client.
+        warnings: Vec<String>,
+    },
+    /// Another transaction has the lock.
+    Busy,
+    /// The fate of a transaction, with its rows in the partition that has asked.
+    Fate(Fate<Bytes>),
 }
 
 /// A statement and the outcome of its evaluation, which holds only if the proposal is chosen.
@@ -114,6 +140,14 @@ impl Serial {
             Ok(term) => term,
             Err(error) => return Ok(self.retry_or_refuse(statements, error).await),
         };
+        if let Action::Unlock(unlock) = &statements[0].statement.action {
+            let unlocked = Box::pin(self.unlock(&term, key, unlock)).await;
+            return Ok(self.answer_alone(&term, statements, unlocked).await);
+        }
+        if self.must_wait(&term, &statements[0].statement) {
+            Box::pin(self.queues.wait_for_unlock(key, statements)).await;
+            return Ok(Vec::new());
+        }
         let mut found = FoundRows::default();
         // A statement with ranges runs alone.
         let page = match self.read_ranges_of(&group, &statements[0].statement, &mut found).await {
@@ -144,6 +178,11 @@ impl Serial {
                 return Ok(self.retry_or_refuse(statements, error).await);
             }
         };
+        if let Action::Lock { .. } = &statements[0].statement.action {
+            let locked = Box::pin(self.lock(&group, &term, &statements[0], found, &differing));
+            let locked = locked.await;
+            return Ok(self.answer_alone(&term, statements, locked).await);
+        }
         let (evaluated, rest) = self.evaluate(&group, statements, &mut found, page);
         // Even a false condition waits for this, because it reveals the rows that were read.
         let mut again = match self.make_durable(&term, key, &found, &differing).await {
@@ -164,8 +203,28 @@ impl Serial {
         Ok(again)
     }
 
+    /// Answers a statement that has run alone. Returns it if it must run again.
+    async fn answer_alone(
+        &self,
+        term: &Term,
+        mut statements: Vec<Waiting>,
+        outcome: Result<Answer, TermError>,
+    ) -> Vec<Waiting> {
+        match outcome {
+            Ok(answer) => {
+                statements.remove(0).answer(answer);
+                statements
+            }
+            Err(error) => {
+                self.end_term(term, error);
+                statements[0].unclaim();
+                self.retry_or_refuse(statements, error).await
+            }
+        }
+    }
+
     /// Returns the key's group, if this node can propose in it now.
-    fn group_as_proposer(&self, key: &RowKey) -> Result<Group, SerialError> {
+    pub(super) fn group_as_proposer(&self, key: &RowKey) -> Result<Group, SerialError> {
         let cluster = &self.cluster;
         let group = Group::of_row(cluster, key).ok_or(SerialError::TableEnded)?;
         if !group.proposers().contains(&cluster.me()) {
@@ -270,7 +329,7 @@ impl Serial {
     }
 
     /// Evaluates one statement, and adds the size of its rows to `bytes`.
-    fn decide(
+    pub(super) fn decide(
         &self,
         group: &Group,
         plan: &ConditionalPlan,
@@ -322,7 +381,7 @@ impl Serial {
             }
             let created_us = self.clock.wall_us();
             let value = ProposedRows { created_us, rows: rows.into_body() };
-            return self.propose(term, key.as_bytes().clone(), value, true).await.map(Some);
+            return self.propose(term, key.as_bytes().clone(), value, Purpose::New).await.map(Some);
         }
         if !differing.is_empty() {
             Box::pin(self.repair(term, differing, found)).await?;
@@ -356,22 +415,31 @@ impl Serial {
     /// Decides what follows a failure for statements that have proposed nothing. Returns them if
     /// this node should try again.
     async fn retry_or_refuse(&self, statements: Vec<Waiting>, error: TermError) -> Vec<Waiting> {
-        match (error, error.cause()) {
-            // The next term begins with a backoff.
-            (_, Failure::Rejected(_)) => statements,
-            (TermError::Local(_), cause) => refuse(statements, &SerialError::Declined(cause)),
-            (TermError::NoQuorum(_), cause @ Failure::TooLarge) => {
-                refuse(statements, &SerialError::Invalid(cause.to_string()))
-            }
-            _ => {
-                sleep(RETRY_PAUSE).await;
-                statements
-            }
+        match pause_or_refuse(error).await {
+            Ok(()) => statements,
+            Err(error) => refuse(statements, &error),
         }
     }
 
-    fn proposal_bytes_max(&self) -> usize {
+    pub(super) fn proposal_bytes_max(&self) -> usize {
         self.pool.row_bytes_max() / PROPOSAL_DIVISOR
+    }
+}
+
+/// Returns when this node may try another term after a failure, or the error for the client.
+pub(super) async fn pause_or_refuse(error: TermError) -> Result<(), SerialError> {
+    match (error, error.cause()) {
+        // The next term begins with a backoff.
+        (_, Failure::Rejected(_)) => Ok(()),
+        (_, Failure::TooManyHolds) => Err(SerialError::TooManyHolds),
+        (TermError::Local(_), cause) => Err(SerialError::Declined(cause)),
+        (TermError::NoQuorum(_), cause @ Failure::TooLarge) => {
+            Err(SerialError::Invalid(cause.to_string()))
+        }
+        _ => {
+            sleep(RETRY_PAUSE).await;
+            Ok(())
+        }
     }
 }
 

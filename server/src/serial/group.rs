@@ -1,10 +1,11 @@
-//! The replicas that run the protocol for one ring partition of one table.
+//! The replicas that run the protocol for one ring partition of one table, or of the decisions
+//! of one keyspace.
 
 use std::sync::Arc;
 
 use ring::serial::Voters;
 use ring::{HostId, PartitionId, Placement, Tally};
-use schema::{RowKey, Snapshot, Table, TableId};
+use schema::{RowKey, Snapshot, Table};
 use serde::{Deserialize, Serialize};
 use types::Consistency;
 
@@ -35,9 +36,7 @@ pub(super) struct Group {
 impl Group {
     /// Returns `None` unless the group's table epoch is current in `snapshot`.
     pub(super) fn of(snapshot: Arc<Snapshot>, id: GroupId) -> Option<Self> {
-        let table_epoch = id.table_epoch();
-        let table = snapshot.table_by_id(TableId(table_epoch.table));
-        let table = Arc::clone(table.filter(|table| table.epoch == table_epoch.epoch)?);
+        let table = Arc::clone(snapshot.table_of_group(id.table_epoch())?);
         let placement = Arc::clone(&snapshot.keyspaces.get(&table.keyspace)?.placement);
         let partition = snapshot.ring.partitions().numbered(id.partition)?;
         let replicas = placement.replicas(partition).iter();

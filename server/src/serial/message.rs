@@ -6,11 +6,13 @@
 use bytes::Bytes;
 use ring::HostId;
 use ring::serial::Ballot;
+use ring::serial::transaction::Claim;
 use serde::{Deserialize, Serialize};
 
 use super::group::GroupVersion;
 use super::select::Selection;
-use crate::replica::{GroupId, GroupState, Vote, VoteFailure, WriteFailure};
+use super::transaction::Unlock;
+use crate::replica::{GroupId, GroupState, LockOwner, Vote, VoteFailure, WriteFailure};
 
 /// Most messages fit a buffer of this size, which then never grows.
 const USUAL_BYTES: usize = 512;
@@ -82,6 +84,9 @@ pub enum Failure {
     /// never sent.
     #[error("the rows are large")]
     OverLimit(usize),
+    /// The proposer's term has no room for another held proposal. This is never sent.
+    #[error("the group is full")]
+    TooManyHolds,
 }
 
 /// A statement that a coordinator sends to the proposer of its key.
@@ -106,6 +111,20 @@ pub(super) enum ForwardedAction {
         proposer: HostId,
         action: Bytes,
     },
+    /// A transaction as `front` encodes it, and the prefixes of its CQL partitions.
+    Transaction {
+        request: Bytes,
+        partitions: Vec<Bytes>,
+    },
+    /// The part of such a transaction that is in the key's partition.
+    Lock {
+        request: Bytes,
+        owner: LockOwner,
+        claim: Claim,
+    },
+    Unlock(Unlock),
+    /// Asks for the fate of the transaction with the key, and for its rows in this CQL partition.
+    Ask(Bytes),
 }
 
 /// The response to [`PeerRequest::PaxosGroups`](crate::peer::PeerRequest::PaxosGroups).
@@ -114,6 +133,17 @@ pub(super) struct GroupList {
     /// Whether the store is recovering from a loss, so that the list may be incomplete.
     pub(super) has_lost_data: bool,
     pub(super) groups: Vec<GroupId>,
+}
+
+impl ForwardedAction {
+    /// Whether a second execution could differ from the first. A lost request is then in doubt.
+    pub(super) fn is_write(&self) -> bool {
+        match self {
+            Self::Write(_) | Self::Transaction { .. } | Self::Relayed { .. } => true,
+            Self::Lock { claim, .. } => *claim != Claim::Test,
+            Self::Read(_) | Self::Unlock(_) | Self::Ask(_) => false,
+        }
+    }
 }
 
 pub(super) fn encode(value: &impl Serialize) -> Bytes {
@@ -151,7 +181,9 @@ mod tests {
     use std::fmt::Debug;
 
     use ring::StoreId;
+    use ring::register::{Generation, Version};
     use ring::serial::Progress;
+    use ring::serial::transaction::Fate;
     use schema::TableEpoch;
     use serde::de::DeserializeOwned;
     use uuid::Uuid;
@@ -189,5 +221,28 @@ mod tests {
         check(&GroupList { has_lost_data: true, groups: vec![group] }, &[&[1, 1, 4, 5, 6]]);
         check(&SerialOutcome::Read { rows: Vec::new(), resume_after: None }, &[&[2, 0, 0]]);
         check(&[SerialError::Timeout, SerialError::NoResponse { required: 2 }], &[&[3, 10, 2]]);
+    }
+
+    #[test]
+    fn the_encodings_of_transactions_are_stable() {
+        let partitions = vec!["p".into()];
+        let transaction = ForwardedAction::Transaction { request: "q".into(), partitions };
+        check(&transaction, &[b"\x03\x01q\x01\x01p"]);
+        let known_in = Version { generation: Generation::FIRST, epoch: 9 };
+        let owner = LockOwner { transaction: "t".into(), known_in };
+        let encoded = encode(&owner);
+        let lock = ForwardedAction::Lock { request: "q".into(), owner, claim: Claim::Test };
+        check(&lock, &[b"\x04\x01q", &encoded, &[2]]);
+        let unlock = Unlock { transaction: "t".into(), rows: "r".into(), level: None };
+        check(&ForwardedAction::Unlock(unlock), &[b"\x05\x01t\x01r\0"]);
+        check(&ForwardedAction::Ask("p".into()), &[b"\x06\x01p"]);
+        let outcomes = [
+            SerialOutcome::Tested { failed: [4].into() },
+            SerialOutcome::Aborted { partition: 1, cause: SerialError::Conflict },
+            SerialOutcome::Locked { rows: "r".into(), warnings: Vec::new() },
+            SerialOutcome::Busy,
+            SerialOutcome::Fate(Fate::Committed("r".into())),
+        ];
+        check(&outcomes, &[&[3, 1, 4], &[4, 1, 13], b"\x05\x01r\0", &[6], b"\x07\x01\x01r"]);
     }
 }

@@ -8,7 +8,7 @@
 //! With three replicas, a proposal therefore takes one round trip and two fsyncs in sequence.
 //!
 //! Invariant: a proposal is on the proposer's disk before it is sent. It is released only when a
-//! quorum has committed it.
+//! quorum has committed it. A held proposal has nothing to commit, and stays open.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -25,6 +25,7 @@ use super::Serial;
 use super::message::{Failure, Reply, Request};
 use super::send::Call;
 use super::term::{Term, TermError};
+use super::transaction::Held;
 use crate::coord::Hosts;
 use crate::faults::plant;
 use crate::peer::RowList;
@@ -39,6 +40,17 @@ const WINDOW_UNIT_BYTES: usize = 16 << 10;
 /// The replicas that have committed a proposal so far. The channel closes when no more will.
 pub(super) type Commits = watch::Receiver<Hosts>;
 
+/// Why a value is proposed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Purpose {
+    /// It is the result of statements, a lock or a decision.
+    New,
+    /// An earlier term may have chosen it.
+    Recovery,
+    /// It replaces a lock.
+    Unlock,
+}
+
 /// The requests of one proposal, and their outcomes so far.
 struct Round {
     calls: FuturesUnordered<Call>,
@@ -49,14 +61,14 @@ struct Round {
 }
 
 impl Serial {
-    /// Proposes the rows of a key, and returns when a quorum has committed them. The caller must
-    /// end the term after an error.
+    /// Proposes the value of a key, and returns when a quorum has committed its rows or holds it.
+    /// The caller must end the term after an error.
     pub(super) async fn propose(
         self: &Arc<Self>,
         term: &Term,
         key: Bytes,
         value: ProposedRows,
-        is_established: bool,
+        purpose: Purpose,
     ) -> Result<Commits, TermError> {
         let units = u32::try_from(value.rows.len().div_ceil(WINDOW_UNIT_BYTES));
         let units = units.unwrap_or(u32::MAX).clamp(1, IN_FLIGHT_MAX);
@@ -65,12 +77,17 @@ impl Serial {
         if term.is_ended() {
             return Err(TermError::NoQuorum(Failure::Outdated));
         }
+        let is_held = value.is_held();
+        let is_established = purpose == Purpose::New;
+        if is_held && is_established {
+            self.check_room(term, &value)?;
+        }
         let (sequence, progress) = {
             let mut progress = term.progress.lock();
             (progress.begin(), progress.clone())
         };
         let me = term.ballot.host;
-        let rows = value.rows.clone();
+        let rows = if is_held { Bytes::new() } else { value.rows.clone() };
         let proposal = Proposal { ballot: term.ballot, sequence, key, value };
         let accept = |commits| {
             let proposal = proposal.clone();
@@ -92,25 +109,58 @@ impl Serial {
         let mut round = Round::new(calls.collect());
         round.note(me, Ok(own));
         round.until(|it| term.voters.is_quorum(&it.accepted)).await?;
-        // The value is chosen. The acceptors that could not know that need a commit.
-        for host in peers.into_iter().chain([me]).filter(|host| !chooses(*host)) {
-            round.calls.push(self.ask(&term.group, host, Request::Commit(rows.clone())));
+        if !rows.is_empty() {
+            // The value is chosen. The acceptors that could not know that need a commit.
+            for host in peers.into_iter().chain([me]).filter(|host| !chooses(*host)) {
+                round.calls.push(self.ask(&term.group, host, Request::Commit(rows.clone())));
+            }
+            let is_committed = |round: &Round| {
+                plant!(self.faults, RowsAtOne, {
+                    if purpose == Purpose::Unlock {
+                        return !round.committed.is_empty();
+                    }
+                });
+                plant!(self.faults, AnswerBeforeCommit, return true);
+                // A recovering store does not count yet, but must have the rows before it does.
+                let has_own = term.voters.contains(me) || round.committed.contains(&me);
+                term.voters.is_quorum(&round.committed) && has_own
+            };
+            round.until(is_committed).await?;
+            // These replicas have the rows, so the next read will not find them behind.
+            term.responders.lock().clone_from(&round.committed);
         }
-        let is_committed = |round: &Round| {
-            plant!(self.faults, AnswerBeforeCommit, return true);
-            // A recovering store does not count yet, but must have the rows before it does.
-            let has_own = term.voters.contains(me) || round.committed.contains(&me);
-            term.voters.is_quorum(&round.committed) && has_own
-        };
-        round.until(is_committed).await?;
-        term.progress.lock().finish(sequence);
-        // These replicas have the rows, so the next read will not find them behind.
-        term.responders.lock().clone_from(&round.committed);
-        term.needs_release.store(true, Ordering::Release);
+        self.note_chosen(term, proposal, purpose).await;
         let (sender, commits) = watch::channel(round.committed.clone());
+        if rows.is_empty() {
+            return Ok(commits);
+        }
         let replicas = term.group.replicas().into();
         self.runtime.spawn(Arc::clone(self).finish_round(round, sender, replicas, rows));
         Ok(commits)
+    }
+
+    /// Records a proposal that needs no further votes or commits.
+    async fn note_chosen(
+        &self,
+        term: &Term,
+        Proposal { key, sequence, value, .. }: Proposal<Bytes, ProposedRows>,
+        purpose: Purpose,
+    ) {
+        let mut held = Held::of(&value, purpose, self.clock.now());
+        // The decision has brought the rows of an unlock into the backups.
+        if purpose != Purpose::Unlock {
+            self.join_backups(&term.group, &value, held.as_ref()).await;
+        }
+        plant!(self.faults, TermDropsHeld, held = held.filter(|_| purpose != Purpose::Recovery));
+        let mut holds = term.holds.lock();
+        let mut progress = term.progress.lock();
+        if let Some(held) = held {
+            holds.hold(key, sequence, held, &mut progress);
+        } else {
+            holds.release(&key, &mut progress);
+            progress.finish(sequence);
+            term.needs_release.store(true, Ordering::Release);
+        }
     }
 
     /// Tells the acceptors to discard the term's committed proposals, if they may have any.

@@ -1,7 +1,8 @@
 //! The proposer's queue of statements per key.
 //!
 //! One task serves each key that has statements, so the clients of one lock do not compete for
-//! ballots. The task ends, and its queue is removed, when no statement is left.
+//! ballots. The task ends, and its queue is removed, when no statement is left. While a transaction
+//! has locked the key, the statements keep their order, and only unlocks run.
 //!
 //! Invariant: a statement that has timed out is reported as not written only if it was withdrawn
 //! before its evaluation.
@@ -10,20 +11,25 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use plan::ConditionalPlan;
+use plan::{ConditionalPlan, TransactionPlan};
+use ring::serial::transaction::Claim;
 use ring::{HostId, Tally};
 use schema::RowKey;
 use tokio::sync::oneshot;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
+use types::Consistency;
 
 use super::execute::SerialOutcome;
 use super::group::Group;
 use super::propose::Commits;
 use super::select::Selection;
+use super::transaction::Unlock;
 use super::{Serial, SerialError};
+use crate::replica::LockOwner;
 
 /// The maximum number of waiting statements per key.
 const QUEUE_MAX: usize = 1_024;
@@ -34,7 +40,10 @@ const SHARED_STATEMENTS_MAX: usize = 256;
 /// No further statement joins once the others read this many rows.
 const SHARED_ROWS_MAX: usize = 32;
 
-/// A conditional statement, or a SERIAL read.
+/// The queue of a locked key looks at its term this often, which may have ended meanwhile.
+const LOCKED_PAUSE: Duration = Duration::from_millis(100);
+
+/// A conditional statement, a SERIAL read, or a step of a transaction.
 #[derive(Clone)]
 pub(super) struct Statement {
     /// The key of the CQL partition, without clustering columns.
@@ -50,6 +59,17 @@ pub(super) struct Statement {
 pub(super) enum Action {
     Write(Arc<ConditionalPlan>),
     Read(Selection),
+    /// A whole transaction, with its encoding. It runs on its leader, outside the queues.
+    Transaction(Arc<TransactionPlan>, Bytes),
+    Lock {
+        plan: Arc<ConditionalPlan>,
+        owner: LockOwner,
+        claim: Claim,
+    },
+    Unlock(Unlock),
+    /// Asks for the fate of the transaction with the statement's key, and for its rows in this CQL
+    /// partition. It needs no queue.
+    Ask(Bytes),
 }
 
 /// A statement's verdict, and the commits of its proposal if it was applied.
@@ -65,7 +85,16 @@ pub(super) struct Waiting {
 
 /// The queues of all keys that have a task.
 #[derive(Default)]
-pub(super) struct Queues(Mutex<BTreeMap<RowKey, VecDeque<Waiting>>>);
+pub(super) struct Queues(Mutex<BTreeMap<RowKey, Queue>>);
+
+#[derive(Default)]
+struct Queue {
+    statements: VecDeque<Waiting>,
+    /// These run first.
+    unlocks: VecDeque<Waiting>,
+    /// Set while the task waits for an unlock. Dropping it wakes the task.
+    waiter: Option<oneshot::Sender<()>>,
+}
 
 /// Removes the queue of a task that has panicked, so that its key gets a new task.
 struct QueueGuard<'a>(&'a Queues, &'a RowKey);
@@ -74,27 +103,43 @@ impl Statement {
     /// The plan of a conditional statement.
     pub(super) fn plan(&self) -> Option<&ConditionalPlan> {
         match &self.action {
-            Action::Write(plan) => Some(plan),
-            Action::Read(_) => None,
+            Action::Write(plan) | Action::Lock { plan, .. } => Some(plan),
+            _ => None,
+        }
+    }
+
+    /// The consistency level that the statement's rows must meet.
+    fn level(&self) -> Option<Consistency> {
+        match &self.action {
+            Action::Write(plan) => Some(plan.level()),
+            Action::Unlock(unlock) => unlock.level,
+            _ => None,
         }
     }
 
     /// The keys of the single rows that the statement reads.
     pub(super) fn rows(&self) -> impl Iterator<Item = &Bytes> {
         let (written, selected): (&[RowKey], &[Bytes]) = match &self.action {
-            Action::Write(plan) => (plan.rows(), &[]),
+            Action::Write(plan) | Action::Lock { plan, .. } => (plan.rows(), &[]),
             Action::Read(Selection::Rows(keys)) => (&[], keys),
-            Action::Read(Selection::Ranges { .. }) => (&[], &[]),
+            _ => (&[], &[]),
         };
         written.iter().map(RowKey::as_bytes).chain(selected)
     }
 
-    /// Whether the statement reads key ranges. It then runs alone, because that read may fail.
-    fn has_ranges(&self) -> bool {
+    /// Whether the statement shares no step with others. A read of key ranges may fail, and the
+    /// rows of a lock must not be seen.
+    fn runs_alone(&self) -> bool {
         match &self.action {
             Action::Write(plan) => !plan.ranges().is_empty(),
             Action::Read(selection) => matches!(selection, Selection::Ranges { .. }),
+            _ => true,
         }
+    }
+
+    /// Whether the statement is answered at once if its key is locked.
+    fn never_waits(&self) -> bool {
+        matches!(self.action, Action::Lock { claim: Claim::Try, .. })
     }
 }
 
@@ -120,20 +165,62 @@ impl Waiting {
     }
 }
 
+impl Queue {
+    fn lane_of(&mut self, waiting: &Waiting) -> &mut VecDeque<Waiting> {
+        match waiting.statement.action {
+            Action::Unlock(_) => &mut self.unlocks,
+            _ => &mut self.statements,
+        }
+    }
+
+    fn put_back(&mut self, unanswered: Vec<Waiting>) {
+        for waiting in unanswered.into_iter().rev() {
+            self.lane_of(&waiting).push_front(waiting);
+        }
+    }
+}
+
 impl Queues {
     /// Adds a statement, and returns whether its key needs a task.
     fn push(&self, waiting: Waiting) -> Result<bool, SerialError> {
-        match self.0.lock().entry(waiting.statement.key.clone()) {
-            Entry::Occupied(queue) if queue.get().len() >= QUEUE_MAX => Err(SerialError::QueueFull),
-            Entry::Occupied(queue) => {
-                queue.into_mut().push_back(waiting);
-                Ok(false)
-            }
-            Entry::Vacant(place) => {
-                place.insert(VecDeque::from([waiting]));
-                Ok(true)
-            }
+        let mut queues = self.0.lock();
+        let entry = queues.entry(waiting.statement.key.clone());
+        let is_new = matches!(entry, Entry::Vacant(_));
+        let queue = entry.or_default();
+        if queue.waiter.is_some() && waiting.statement.never_waits() {
+            waiting.answer(Ok((SerialOutcome::Busy, None)));
+            return Ok(false);
         }
+        let lane = queue.lane_of(&waiting);
+        if lane.len() >= QUEUE_MAX {
+            return Err(SerialError::QueueFull);
+        }
+        lane.push_back(waiting);
+        if !queue.unlocks.is_empty() {
+            queue.waiter = None;
+        }
+        Ok(is_new)
+    }
+
+    /// Returns statements to the head of the queue because their key is locked, and waits until an
+    /// unlock arrives, or for a short time.
+    pub(super) async fn wait_for_unlock(&self, key: &RowKey, unanswered: Vec<Waiting>) {
+        let (waiter, woken) = oneshot::channel();
+        {
+            let mut queues = self.0.lock();
+            let Some(queue) = queues.get_mut(key) else { return };
+            queue.put_back(unanswered);
+            for waiting in std::mem::take(&mut queue.statements) {
+                if waiting.statement.never_waits() {
+                    waiting.answer(Ok((SerialOutcome::Busy, None)));
+                } else {
+                    queue.statements.push_back(waiting);
+                }
+            }
+            queue.waiter = queue.unlocks.is_empty().then_some(waiter);
+        }
+        // Both outcomes mean that the queue should be looked at again.
+        let _ = timeout(LOCKED_PAUSE, woken).await;
     }
 
     /// Returns the unanswered statements to the head of the queue, and takes the statements that
@@ -141,19 +228,21 @@ impl Queues {
     fn next(&self, key: &RowKey, unanswered: Vec<Waiting>, now: Instant) -> Vec<Waiting> {
         let mut queues = self.0.lock();
         let Some(queue) = queues.get_mut(key) else { return Vec::new() };
-        unanswered.into_iter().rev().for_each(|waiting| queue.push_front(waiting));
+        queue.put_back(unanswered);
+        queue.waiter = None;
         let mut taken = Vec::new();
         let mut rows = Vec::new();
         while taken.len() < SHARED_STATEMENTS_MAX
             && rows.len() < SHARED_ROWS_MAX
-            && let Some(waiting) = queue.pop_front()
+            && let Some(waiting) =
+                queue.unlocks.pop_front().or_else(|| queue.statements.pop_front())
         {
             if !waiting.is_wanted(now) {
                 continue;
             }
-            let has_ranges = waiting.statement.has_ranges();
-            if has_ranges && !taken.is_empty() {
-                queue.push_front(waiting);
+            let runs_alone = waiting.statement.runs_alone();
+            if runs_alone && !taken.is_empty() {
+                queue.statements.push_front(waiting);
                 break;
             }
             for row in waiting.statement.rows() {
@@ -162,7 +251,7 @@ impl Queues {
                 }
             }
             taken.push(waiting);
-            if has_ranges {
+            if runs_alone {
                 break;
             }
         }
@@ -188,9 +277,16 @@ impl Serial {
         group: &Group,
         statement: Statement,
     ) -> Result<SerialOutcome, SerialError> {
+        match &statement.action {
+            Action::Transaction(plan, request) => {
+                return self.lead(&statement, plan, request).await;
+            }
+            Action::Ask(partition) => return Box::pin(self.tell_fate(&statement, partition)).await,
+            _ => {}
+        }
         let key = statement.key.clone();
         let deadline = statement.deadline;
-        let tally = statement.plan().map(|it| group.tally(it.level(), statement.origin));
+        let tally = statement.level().map(|level| group.tally(level, statement.origin));
         let is_taken = Arc::<AtomicBool>::default();
         let (sender, receiver) = oneshot::channel();
         if self.queues.push(Waiting { statement, is_taken: Arc::clone(&is_taken), sender })? {

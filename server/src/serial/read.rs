@@ -70,6 +70,11 @@ impl Serial {
         let (here, others) = tokio::join!(biased; here, self.ask_quorum(term, &commit));
         here.map_err(TermError::Local).and(others)?;
         // The copies may have differed because a later term has written some of the rows.
+        self.confirm(term).await
+    }
+
+    /// Checks with a quorum that no later term was established before this call.
+    pub(super) async fn confirm(self: &Arc<Self>, term: &Term) -> Result<(), TermError> {
         self.read(term, std::iter::empty(), &mut FoundRows::default(), 0).await.map(drop)
     }
 }

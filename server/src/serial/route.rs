@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use plan::ConditionalPlan;
+use plan::{ConditionalPlan, Plan, TransactionPlan};
 use ring::HostId;
 use schema::RowKey;
 use tokio::time::Instant;
@@ -54,16 +54,28 @@ impl Serial {
         let origin = self.cluster.me();
         let statement =
             Statement { key, action: Action::Write(plan), origin, deadline: self.step_deadline() };
-        let outcome = self.route(statement, &encoded).await;
+        self.route_for_client(statement, &encoded).await
+    }
+
+    /// Like [`Self::route`], and counts the outcome of a write.
+    pub(super) async fn route_for_client(
+        self: &Arc<Self>,
+        statement: Statement,
+        encoded: &Bytes,
+    ) -> Result<SerialOutcome, SerialError> {
+        let outcome = self.route(statement, encoded).await;
         let counter = match &outcome {
-            Ok(SerialOutcome::Applied { .. }) | Err(SerialError::LevelNotMet { .. }) => {
+            Ok(SerialOutcome::Applied { .. })
+            | Err(SerialError::LevelNotMet { .. } | SerialError::Unfinished { .. }) => {
                 &self.counters.applied
             }
-            Ok(_) => &self.counters.not_applied,
+            Ok(SerialOutcome::NotApplied { .. } | SerialOutcome::Tested { .. }) => {
+                &self.counters.not_applied
+            }
             Err(SerialError::Unknown { .. } | SerialError::NoResponse { .. }) => {
                 &self.counters.unknown
             }
-            Err(_) => &self.counters.refused,
+            _ => &self.counters.refused,
         };
         counter.increment();
         outcome
@@ -79,7 +91,7 @@ impl Serial {
         from: HostId,
         body: &[u8],
         wait: Duration,
-        bind: impl FnOnce(&[u8]) -> Result<Box<ConditionalPlan>, String>,
+        bind: impl FnOnce(&[u8]) -> Result<Plan, String>,
     ) -> Result<Body, Refusal> {
         let Forwarded { key, sent_us, action } =
             postcard::from_bytes(body).map_err(|_| Refusal::Damaged)?;
@@ -101,25 +113,12 @@ impl Serial {
             let group = Group::of_row(&self.cluster, &key);
             let group = group.ok_or(SerialError::TableEnded)?;
             if proposer != me {
-                let is_write = matches!(action, ForwardedAction::Write(_));
+                let is_write = action.is_write();
                 let body = Bytes::copy_from_slice(body);
                 return self.send_forwarded(&group, proposer, body, is_write, deadline).await;
             }
-            let action = match action {
-                ForwardedAction::Write(encoded) => {
-                    Action::Write(bind(&encoded).map_err(SerialError::Invalid)?.into())
-                }
-                ForwardedAction::Read(selection) => Action::Read(selection),
-                ForwardedAction::Relayed { .. } => {
-                    return Err(SerialError::Declined(Failure::Damaged));
-                }
-            };
-            let statement = Statement { key, action, origin, deadline };
-            // The statement was bound again here, so a TRUNCATE may have changed its key.
-            if statement.plan().is_some_and(|it| *it.partition() != statement.key.partition()) {
-                return Err(SerialError::TableEnded);
-            }
-            self.execute_here(&group, statement).await
+            let action = bound(action, &key, bind)?;
+            self.execute_here(&group, Statement { key, action, origin, deadline }).await
         };
         let mut body = Body::from_iter([encode(&outcome.await)]);
         if !self.pool.can_send(&body) {
@@ -198,7 +197,18 @@ impl Serial {
         let mut action = match &statement.action {
             Action::Write(_) => ForwardedAction::Write(encoded.clone()),
             Action::Read(selection) => ForwardedAction::Read(selection.clone()),
+            Action::Transaction(plan, request) => {
+                let partitions = prefixes(plan).cloned().collect();
+                ForwardedAction::Transaction { request: request.clone(), partitions }
+            }
+            Action::Lock { owner, claim, .. } => {
+                let request = encoded.clone();
+                ForwardedAction::Lock { request, owner: owner.clone(), claim: *claim }
+            }
+            Action::Unlock(unlock) => ForwardedAction::Unlock(unlock.clone()),
+            Action::Ask(partition) => ForwardedAction::Ask(partition.clone()),
         };
+        let is_write = action.is_write();
         let relay = self.cluster.relay_to(host).filter(|relay| self.is_reachable(*relay));
         if relay.is_some() {
             let origin = statement.origin;
@@ -211,7 +221,6 @@ impl Serial {
             return Err(SerialError::Invalid(text.to_owned()));
         }
         let to = relay.unwrap_or(host);
-        let is_write = statement.plan().is_some();
         match self.send_forwarded(group, to, body, is_write, statement.deadline).await {
             // The proposer parses the text again, so it refuses CQL that its release lacks.
             Err(SerialError::Invalid(cause)) if !self.cluster.is_upgraded() => {
@@ -242,4 +251,42 @@ impl Serial {
             Err(_) => Err(SerialError::Declined(Failure::Uncertain)),
         }
     }
+}
+
+/// Decodes a forwarded action. Its text is bound again, so a TRUNCATE may have changed its keys.
+fn bound(
+    action: ForwardedAction,
+    key: &RowKey,
+    bind: impl FnOnce(&[u8]) -> Result<Plan, String>,
+) -> Result<Action, SerialError> {
+    let bind = |request: &[u8]| bind(request).map_err(SerialError::Invalid);
+    let has_key = |plan: &ConditionalPlan| plan.partition().as_bytes() == key.as_bytes();
+    let action = match action {
+        ForwardedAction::Write(request) => match bind(&request)? {
+            Plan::Conditional(plan) if has_key(&plan) => Some(Action::Write(plan.into())),
+            _ => None,
+        },
+        ForwardedAction::Transaction { request, partitions } => match bind(&request)? {
+            Plan::Transaction(plan) if prefixes(&plan).eq(&partitions) => {
+                Some(Action::Transaction(plan.into(), request))
+            }
+            _ => None,
+        },
+        ForwardedAction::Lock { request, owner, claim } => match bind(&request)? {
+            Plan::Transaction(all) => {
+                let plan = all.partitions().iter().find(|plan| has_key(plan));
+                plan.map(|plan| Action::Lock { plan: Arc::clone(plan), owner, claim })
+            }
+            _ => None,
+        },
+        ForwardedAction::Read(selection) => Some(Action::Read(selection)),
+        ForwardedAction::Unlock(unlock) => Some(Action::Unlock(unlock)),
+        ForwardedAction::Ask(partition) => Some(Action::Ask(partition)),
+        ForwardedAction::Relayed { .. } => return Err(SerialError::Declined(Failure::Damaged)),
+    };
+    action.ok_or(SerialError::TableEnded)
+}
+
+fn prefixes(plan: &TransactionPlan) -> impl Iterator<Item = &Bytes> {
+    plan.partitions().iter().map(|plan| plan.partition().as_bytes())
 }

@@ -16,7 +16,7 @@ use bytes::Bytes;
 use futures::future::join_all;
 use futures::{StreamExt, stream};
 use ring::{HostId, PartitionId};
-use schema::Snapshot;
+use schema::{KeyspaceEntry, Snapshot};
 
 use super::Serial;
 use super::group::Group;
@@ -80,7 +80,7 @@ impl Serial {
         let me = self.cluster.me();
         // A node completes the move for each keyspace in whose new list it is.
         let mut lists = Vec::new();
-        for entry in snapshot.keyspaces.values().filter(|entry| !entry.tables.is_empty()) {
+        for entry in snapshot.keyspaces.values().filter(|entry| has_groups(entry)) {
             let mine = partitions.iter().filter(|it| entry.placement.next(**it).contains(&me));
             lists.extend(mine.map(|it| (it.number(), entry.placement.old(*it))));
         }
@@ -113,7 +113,7 @@ impl Serial {
         plant!(self.faults, any_of(HIDDEN_BUGS), return true);
         let me = self.cluster.me();
         let mut lists = BTreeSet::new();
-        for entry in snapshot.keyspaces.values().filter(|entry| !entry.tables.is_empty()) {
+        for entry in snapshot.keyspaces.values().filter(|entry| has_groups(entry)) {
             for partition in snapshot.ring.partitions().iter() {
                 let counted = entry.placement.counted(partition).map(|it| it.replicas(partition));
                 lists.extend(counted.filter(|list| list.contains(&me)));
@@ -179,4 +179,8 @@ impl Serial {
         let recoveries: Vec<_> = groups.into_iter().map(recover).collect();
         stream::iter(recoveries).buffer_unordered(RECOVERIES_MAX).collect().await
     }
+}
+
+fn has_groups(keyspace: &KeyspaceEntry) -> bool {
+    !keyspace.tables.is_empty() || keyspace.decisions.is_some()
 }

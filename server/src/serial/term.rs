@@ -12,8 +12,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::future::try_join_all;
 use parking_lot::Mutex;
+use ring::serial::transaction::Holds;
 use ring::serial::{Ballot, Progress, Voters, recover};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -21,7 +23,8 @@ use tokio::time::{Instant, sleep, timeout_at};
 use super::Serial;
 use super::group::Group;
 use super::message::{Failure, Reply, Request};
-use super::propose::IN_FLIGHT_MAX;
+use super::propose::{IN_FLIGHT_MAX, Purpose};
+use super::transaction::Held;
 use crate::coord::Hosts;
 use crate::faults::plant;
 use crate::replica::{GroupId, GroupState, Vote};
@@ -42,6 +45,8 @@ pub(super) struct Term {
     /// Whether acceptors may still store a proposal that a quorum has committed.
     pub(super) needs_release: AtomicBool,
     pub(super) progress: Mutex<Progress>,
+    /// The locks and decisions of transactions. Lock this before `progress`.
+    pub(super) holds: Mutex<Holds<Bytes, Held>>,
     /// The other replicas of the quorum that responded first to the last request.
     pub(super) responders: Mutex<Hosts>,
     is_ended: AtomicBool,
@@ -121,8 +126,8 @@ impl Serial {
         Ok(Arc::clone(current.insert(term)))
     }
 
-    /// Establishes a term that executes no statement. Afterwards a quorum of `voters` has the rows
-    /// of every chosen proposal, and no other earlier proposal can be chosen.
+    /// Establishes a term without a statement. Afterwards a quorum of `voters` has the rows of
+    /// every chosen proposal or holds it, and no other earlier proposal can be chosen.
     pub(super) async fn recover_group(
         self: &Arc<Self>,
         group: &Group,
@@ -131,15 +136,20 @@ impl Serial {
         let slot = self.terms.slot(group.id);
         let mut current = slot.term.lock().await;
         *current = None;
-        let term = self.start_term(&slot, group, voters).await?;
+        let term = Arc::new(self.start_term(&slot, group, voters).await?);
+        // Only the terms in the slots have their locks and decisions recovered.
+        if term.holds.lock().values().len() > 0 && term.voters == group.voters() {
+            *current = Some(Arc::clone(&term));
+        }
         drop(current);
         self.release(&term).await;
         Ok(())
     }
 
-    /// Ends a term after a failure.
+    /// Ends a term after a failure. A term that is only full goes on, so that its locks can end.
     pub(super) fn end_term(&self, term: &Term, error: TermError) {
-        if !term.is_ended.swap(true, Ordering::AcqRel)
+        if error.cause() != Failure::TooManyHolds
+            && !term.is_ended.swap(true, Ordering::AcqRel)
             && let Failure::Rejected(ballot) = error.cause()
         {
             self.counters.preempted.increment();
@@ -183,6 +193,7 @@ impl Serial {
             window: Semaphore::new(IN_FLIGHT_MAX as usize),
             needs_release: AtomicBool::new(false),
             progress: Mutex::default(),
+            holds: Mutex::default(),
             responders: Mutex::default(),
             is_ended: AtomicBool::new(false),
         };
@@ -205,7 +216,7 @@ impl Serial {
         plant!(self.faults, ForgetProposals, found.clear());
         // Any of these proposals may have been chosen, so they precede all new statements.
         try_join_all(found.into_iter().map(async |proposal| {
-            self.propose(term, proposal.key, proposal.value, false).await?;
+            self.propose(term, proposal.key, proposal.value, Purpose::Recovery).await?;
             self.counters.recovered.increment();
             Ok::<(), TermError>(())
         }))

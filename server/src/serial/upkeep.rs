@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | a committed proposal | by the term's next proposal, or within a second |
 //! | the proposal of a term that has ended | by the next term, which starts within ten seconds |
+//! | a lock or a decision without a leader | by its term within a second (`transaction/recover`) |
 //! | the ballots and the term of a group | when its table epoch ends, or this node leaves it |
 //! | a damaged record | by the recovery of the store, which starts within five seconds |
 
@@ -39,7 +40,7 @@ type ProposalId = (GroupId, Ballot, u64);
 impl Serial {
     /// Runs until the task is dropped.
     pub async fn run(self: Arc<Self>) {
-        tokio::join!(self.keep_releasing(), self.keep_scanning());
+        tokio::join!(self.keep_releasing(), self.keep_scanning(), self.keep_recovering_holds());
     }
 
     async fn keep_releasing(self: &Arc<Self>) {

@@ -3,6 +3,7 @@
 //! Both use the evaluation of a SELECT, so a condition tests exactly what a SELECT shows.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -71,26 +72,28 @@ impl ResultFormat {
         if key.is_static() { self.living_static(row) } else { self.living(row) }
     }
 
-    /// Whether all tests hold for every live version of a row. A row without one is all null.
-    pub(crate) fn all_versions_pass(
+    /// Returns the positions of the tests that fail for some live version of a row. A row without
+    /// one is all null.
+    pub(crate) fn failed_tests(
         &self,
         key: &RowKey,
         row: &RowCopy,
         tests: &[ColumnTest],
-    ) -> Result<bool, PlanError> {
+    ) -> Result<BTreeSet<usize>, PlanError> {
+        let mut failed = BTreeSet::new();
         self.refill(key.as_bytes(), row);
         let cells = RowCells { is_static: key.is_static(), ..RowCells::default() };
         let mut versions = self.versions(key.is_static(), row);
         let first = versions.next().unwrap_or(View::Nothing);
         for version in std::iter::once(first).chain(versions) {
             let line = self.line(&cells, version);
-            for test in tests {
-                if !test.holds(line.counted(test.source())?.as_deref())? {
-                    return Ok(false);
+            for (at, test) in tests.iter().enumerate() {
+                if !failed.contains(&at) && !test.holds(line.counted(test.source())?.as_deref())? {
+                    failed.insert(at);
                 }
             }
         }
-        Ok(true)
+        Ok(failed)
     }
 
     /// Returns the value that all live versions of a row have in a column, or `None` for null.

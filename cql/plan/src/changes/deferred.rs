@@ -17,7 +17,7 @@ use crate::budget::Budget;
 use crate::column::is_list;
 use crate::computed::ComputedColumn;
 use crate::decision::{DecideError, Decision};
-use crate::error::{PlanError, Resource};
+use crate::error::{ConditionError, PlanError, Resource};
 use crate::found::FoundRows;
 use crate::functions::Calls;
 use crate::guard::Warnings;
@@ -43,6 +43,40 @@ impl ChangesOp {
     /// Makes the proposer compute the value that the last change assigns to a column.
     pub(crate) fn compute_in_last(&mut self, column: ComputedColumn) {
         self.computed.extend(self.items.len().checked_sub(1).map(|last| (last, column)));
+    }
+
+    /// Returns a column whose value two statements compute in the same row, if there is one.
+    pub(crate) fn column_computed_twice(&self) -> Option<&Column> {
+        let mut seen = BTreeSet::new();
+        let repeated = self.computed.iter().find(|(at, computed)| match &self.items[*at] {
+            Item::Versioned { key, .. } | Item::Cells { key, .. } => {
+                !seen.insert((key, computed.column.id))
+            }
+            Item::Ranges { .. } | Item::Removal { .. } => false,
+        });
+        repeated.map(|(_, computed)| &computed.column)
+    }
+
+    /// Checks the partitions of a transaction together against `bytes_max`, and against the limits
+    /// that each has alone.
+    pub(crate) fn check_together<'a>(
+        all: impl Iterator<Item = &'a Self>,
+        bytes_max: usize,
+    ) -> Result<(), PlanError> {
+        let mut bytes = 0;
+        let mut memory = None;
+        for changes in all {
+            bytes += changes.bytes;
+            if bytes > changes.bytes_max {
+                return Err(PlanError::BatchTooLarge { bytes, max: changes.bytes_max });
+            }
+            let unspent = || Budget::new(Resource::Write, changes.budget.max());
+            memory.get_or_insert_with(unspent).spend(changes.budget.spent())?;
+        }
+        if bytes > bytes_max {
+            return Err(ConditionError::TooLarge { bytes, max: bytes_max }.into());
+        }
+        Ok(())
     }
 
     /// Keeps the changes until the conditions have been evaluated.

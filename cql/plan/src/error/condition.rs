@@ -60,11 +60,17 @@ pub enum ConditionError {
     Ambiguous { column: String },
     #[error("Cannot mix {kinds} for the same row")]
     Mixed { kinds: &'static str },
-    #[error("Batch with conditions cannot span multiple tables")]
-    Tables,
-    /// A batch with conditions writes to several CQL partitions.
-    #[error("Batch with conditions cannot span multiple partitions")]
-    Partitions,
+    #[error("a batch with conditions cannot span several keyspaces")]
+    Keyspaces,
+    #[error("a batch with conditions may span at most {max} CQL partitions")]
+    Partitions { max: usize },
+    #[error("the transaction writes at least {bytes} bytes, and the limit is {max}")]
+    TooLarge { bytes: usize, max: usize },
+    #[error(
+        "two statements of the transaction compute {column} in the same row, and the second would \
+         replace the result of the first: combine them into one"
+    )]
+    ComputedTwice { column: String },
     /// A read at SERIAL names several CQL partitions.
     #[error("SERIAL/LOCAL_SERIAL consistency may only be requested for one partition at a time")]
     SerialPartitions,

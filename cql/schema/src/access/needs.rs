@@ -75,6 +75,7 @@ impl MetadataChange {
             | Self::Replacement(_)
             | Self::SetAcceptors(_)
             | Self::FinishUpgrade { .. }
+            | Self::AddDecisionGroups { .. }
             | Self::RestoreRoles(_)
             | Self::OnBehalfOf { .. } => return None,
         })

@@ -129,6 +129,7 @@ fn convert<S, O>(
         waits: Waits::default(),
         replacements: Replacements::default(),
         changes: head.changes,
+        decision_groups: crate::DecisionGroups::default(),
         is_upgraded: false,
     }
 }

@@ -17,6 +17,10 @@ pub(crate) fn check_fits(value: &ClusterMetadata) -> Result<(), ChangeError> {
                    create it after the removal, or when the upgrade to 0.1.8 has finished";
         return Err(ChangeError::Unsupported { why: why.to_owned() });
     }
+    if !value.decision_groups.is_empty() {
+        let why = "transactions can run only when the upgrade to 0.1.8 has finished";
+        return Err(ChangeError::Unsupported { why: why.to_owned() });
+    }
     Ok(())
 }
 

@@ -20,4 +20,20 @@ pub(super) fn register(registry: &mut Registry, done: &SerialCounters) {
     for (name, help, value) in all {
         counter(registry, &format!("conditional_{name}"), help, value);
     }
+    let of_transactions = [
+        ("committed", "Transactions that this node has committed", &done.transactions_committed),
+        (
+            "restarted",
+            "Attempts that this node has repeated after a conflict or a failure",
+            &done.transactions_restarted,
+        ),
+        (
+            "recovered",
+            "Locks and decisions that this node has ended because their leader did not",
+            &done.transactions_recovered,
+        ),
+    ];
+    for (name, help, value) in of_transactions {
+        counter(registry, &format!("transactions_{name}"), help, value);
+    }
 }
