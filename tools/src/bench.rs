@@ -1,7 +1,7 @@
 //! `starling bench`: measures a cluster's performance under named workloads.
 //!
 //! ```text
-//! create tables -> [fill] -> for each workload: sample CPU, run load, sample CPU -> report
+//! create tables -> [fill] -> for each workload: run load between CPU samples, [verify] -> report
 //! ```
 //!
 //! The benchmark uses a dedicated keyspace and does not drop it. Each operation is a prepared
@@ -12,6 +12,7 @@ mod load;
 mod points;
 mod report;
 mod times;
+mod transfer;
 mod workload;
 
 use std::fs;
@@ -55,7 +56,7 @@ pub struct BenchArgs {
     /// counts as latency.
     #[arg(long, value_name = "N")]
     rate: Option<NonZeroU32>,
-    /// Number of rows.
+    /// Number of rows, or of accounts for `transfer`.
     #[arg(long, value_name = "N", default_value = "100000")]
     keys: NonZeroU32,
     /// Size of each row's value in bytes. Half of it is random.
@@ -65,8 +66,8 @@ pub struct BenchArgs {
     /// Consistency level.
     #[arg(long = "consistency", visible_alias = "level", default_value = "QUORUM")]
     level: Consistency,
-    /// Benchmark any CQL server: disallow sibling and merge workloads and do not use the admin
-    /// port.
+    /// Benchmark any CQL server: disallow sibling, merge and transfer workloads and do not use the
+    /// admin port.
     #[arg(long)]
     plain: bool,
     /// Measure the CPU time of this local process instead of using node metrics; may be repeated.
@@ -97,12 +98,17 @@ enum BenchError {
     Prepare(#[from] ExecuteError),
     #[error("cannot fill the tables: {why}")]
     Fill { why: String },
-    /// A sibling or merge workload was combined with `--plain`.
+    /// A sibling, merge or transfer workload was combined with `--plain`.
     #[error(
-        "{workload}: needs a {mode} table, which --plain disables; choose other workloads with \
+        "{workload}: needs {feature}, which --plain disables; choose other workloads with \
          --workload"
     )]
-    NotPlain { workload: Workload, mode: &'static str },
+    NotPlain { workload: Workload, feature: &'static str },
+    #[error("transfer: needs two accounts; set --keys to 2 or more")]
+    OneAccount,
+    /// The total of the balances has changed, or cannot be read.
+    #[error("transfer: {why}")]
+    Total { why: String },
     #[error("{workload}: no operation succeeded: {why}")]
     AllFailed { workload: Workload, why: String },
     #[error("{file}: {why}", file = file.display())]
@@ -136,9 +142,12 @@ fn run(args: &BenchArgs) -> Result<String, BenchError> {
     let connected = runtime.block_on(args.access.resolve()?.connect(builder, &hosts));
     let (session, access) = connected.map_err(BenchError::Connect)?;
     access.warn_if_anonymous(&session);
-    let special = args.workload.iter().find_map(|it| Some((*it, it.special_mode()?)));
-    if let Some((workload, mode)) = special.filter(|_| args.plain) {
-        return Err(BenchError::NotPlain { workload, mode });
+    let special = args.workload.iter().find_map(|it| Some((*it, it.special_feature()?)));
+    if let Some((workload, feature)) = special.filter(|_| args.plain) {
+        return Err(BenchError::NotPlain { workload, feature });
+    }
+    if args.workload.contains(&Workload::Transfer) && args.keys.get() < 2 {
+        return Err(BenchError::OneAccount);
     }
     let tables = Tables::prepare(session, &args.workload, args.copies, args.plain);
     let tables = runtime.block_on(tables)?;
@@ -182,6 +191,11 @@ fn run(args: &BenchArgs) -> Result<String, BenchError> {
         let after = nodes.iter().map(|node| spent(node));
         let taken = before.into_iter().zip(after).map(|(before, after)| Some(after? - before?));
         let cpu = nodes.iter().cloned().zip(taken).collect();
+        if *workload == Workload::Transfer {
+            note(&format!("verifying the total of {} accounts", args.keys));
+            let verified = runtime.block_on(load.tables.verify_total(load.keys));
+            verified.map_err(|why| BenchError::Total { why })?;
+        }
         let how = (args.level, args.in_flight, args.rate);
         outcomes.push(Outcome::new(*workload, how, &done, cpu));
     }

@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 use driver::{ExecuteError, ReadError, Request, Session, Value};
 use futures::future::try_join_all;
 use harness::cluster::rounds;
-use harness::commands::succeed;
+use harness::commands::{starling, succeed};
 use harness::python::{self, Python};
 use harness::{Cluster, Consistency, admin, place};
 use serde_json::json;
@@ -219,5 +219,45 @@ fn the_benchmark_reports_exactly_the_statements_that_were_applied() -> Result<()
     }
     let contended = &report["outcomes"][1];
     ensure!(contended["applied"].as_u64() < contended["operations"].as_u64(), "{contended}");
+    cluster.finish()
+}
+
+#[test]
+fn the_benchmark_transfers_with_all_clients_and_verifies_the_total() -> Result<()> {
+    let cluster = Cluster::builder("transfer-bench").nodes(1).start()?;
+    let directory = place::scratch("transfer-bench-files")?;
+    let file = directory.path().join("report.json").display().to_string();
+    let host = cluster.addresses()[0].to_string();
+    let bench = |options: &str| {
+        let mut command =
+            vec!["bench", &host, "--json", &file, "--copies=1", "--workload=transfer"];
+        command.extend(options.split(' '));
+        starling(&command)
+    };
+    let mut client = cluster.nodes()[0].client()?;
+    let mut applied = 0;
+    // The second run finds the tables of the first. Its two accounts are in every transfer.
+    for options in ["--keys 10 --in-flight 50 --seconds 3", "--keys 2 --in-flight 1 --seconds 1"] {
+        let run = bench(options)?;
+        ensure!(run.status.success() && run.stdout.contains("the total is unchanged"), "{run:?}");
+        let report: serde_json::Value = serde_json::from_slice(&std::fs::read(&file)?)?;
+        let outcome = &report["outcomes"][0];
+        ensure!(outcome["fewest_applied"].as_u64() > Some(0), "{outcome}");
+        ensure!(outcome["failures"] == outcome["overloaded"], "{outcome}");
+        applied += outcome["applied"].as_i64().unwrap_or_default();
+        let ids = client.rows("SELECT count(*) FROM starling_bench.transfers")?.integer_at(0, 0)?;
+        assert_eq!(ids, applied);
+    }
+
+    // Four transfers leave at least two accounts alone, which expire with their money.
+    client.run("ALTER TABLE starling_bench.accounts WITH default_time_to_live = 1")?;
+    for (options, error) in [
+        ("--keys 10 --rate 1 --seconds 4", "the total of the balances has changed from 10000 to"),
+        ("--keys 1", "needs two accounts"),
+        ("--plain", "needs transactions"),
+    ] {
+        let run = bench(options)?;
+        ensure!(run.status.code() == Some(1) && run.stderr.contains(error), "{run:?}");
+    }
     cluster.finish()
 }

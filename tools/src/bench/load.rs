@@ -51,8 +51,12 @@ pub(super) struct Done {
     pub(super) times: Histogram,
     /// How many of those operations had a condition that was false.
     pub(super) not_applied: u64,
+    /// The fewest applied operations of any worker.
+    pub(super) fewest_applied: Option<u64>,
     /// How many operations failed.
     pub(super) failures: u64,
+    /// How many of those were transfers that failed with `Overloaded`.
+    pub(super) overloaded: u64,
     /// The first error.
     pub(super) failure: Option<String>,
     /// The total elapsed time.
@@ -125,9 +129,12 @@ impl Load {
         while let Some(Ok(done)) = workers.join_next().await {
             all.times.add(&done.times);
             all.not_applied += done.not_applied;
+            let applied = done.times.count() - done.not_applied;
+            all.fewest_applied = Some(all.fewest_applied.unwrap_or(applied).min(applied));
             all.failures += done.failures;
             all.failure = all.failure.or(done.failure);
         }
+        all.overloaded = self.tables.take_overloaded();
         all.took = shared.begun.elapsed();
         all
     }

@@ -39,6 +39,10 @@ pub(super) struct Outcome {
     /// missing, or if no node was measured.
     cpu_us: Option<f64>,
     nodes: Vec<NodeCpu>,
+    /// The fewest applied transfers of any client. `None` for other workloads.
+    fewest_applied: Option<u64>,
+    /// The failures with `Overloaded`, as after a lost conflict. `None` for other workloads.
+    overloaded: Option<u64>,
 }
 
 /// One node's CPU usage.
@@ -60,6 +64,7 @@ impl Outcome {
     ) -> Self {
         let operations = done.times.count();
         let applied = workload.is_conditional().then(|| operations - done.not_applied);
+        let is_transfer = workload == Workload::Transfer;
         let each = |seconds: f64| seconds * 1e6 / operations.max(1) as f64;
         let nodes: Vec<_> = cpu
             .into_iter()
@@ -86,7 +91,22 @@ impl Outcome {
                 .sum::<Option<_>>()
                 .filter(|_| !nodes.is_empty()),
             nodes,
+            fewest_applied: done.fewest_applied.filter(|_| is_transfer),
+            overloaded: is_transfer.then_some(done.overloaded),
         }
+    }
+
+    /// Formats what the table lacks about transfers. Returns `None` for other workloads.
+    fn transfer_summary(&self) -> Option<String> {
+        let Self { operations, failures, in_flight, .. } = self;
+        let (applied, fewest, overloaded) = (self.applied?, self.fewest_applied?, self.overloaded?);
+        let not_applied = operations - applied;
+        Some(format!(
+            "transfer: {applied} applied, {not_applied} not applied, {failures} failed \
+             ({overloaded} with Overloaded)\n\
+             transfer: each of {in_flight} clients applied at least {fewest}; the total is \
+             unchanged\n"
+        ))
     }
 }
 
@@ -136,7 +156,8 @@ impl Report {
         }
         let failures = self.outcomes.iter().filter_map(|outcome| outcome.failure.as_ref());
         let failures = failures.map(|failure| format!("failed: {failure}\n"));
-        table.text() + &failures.collect::<String>()
+        let summaries = self.outcomes.iter().filter_map(Outcome::transfer_summary);
+        table.text() + &summaries.chain(failures).collect::<String>()
     }
 }
 

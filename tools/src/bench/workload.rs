@@ -10,6 +10,7 @@ use shell::common::screen::note;
 
 use super::compare_and_set::{self, Registers};
 use super::points::{self, Points};
+use super::transfer::{self, Accounts};
 
 /// The keyspace of the tables.
 const KEYSPACE: &str = "starling_bench";
@@ -69,20 +70,28 @@ pub(crate) enum Workload {
     Slice,
     /// Append 50 narrow rows to a partition of a merge table in one batch.
     MergeBatch,
+    /// Move money between two accounts in a transaction, and verify the total afterwards.
+    Transfer,
 }
 
 impl Workload {
-    /// The conflict mode of the workload's table, if a standard CQL server does not have it.
-    pub(super) fn special_mode(self) -> Option<&'static str> {
+    /// What the workload needs that a standard CQL server does not have.
+    pub(super) fn special_feature(self) -> Option<&'static str> {
         match self {
-            Self::Siblings => Some("siblings"),
-            Self::MergeWrite | Self::MergeRead | Self::MergeBatch => Some("merge"),
+            Self::Siblings => Some("a siblings table"),
+            Self::MergeWrite | Self::MergeRead | Self::MergeBatch => Some("a merge table"),
+            Self::Transfer => Some("transactions"),
             _ => None,
         }
     }
 
     /// Whether an operation has a condition, and so may not be applied.
     pub(super) fn is_conditional(self) -> bool {
+        self.has_registers() || self == Self::Transfer
+    }
+
+    /// Whether the workload compares and sets single rows.
+    fn has_registers(self) -> bool {
         matches!(self, Self::Cas | Self::HotCas)
     }
 
@@ -104,7 +113,9 @@ impl Workload {
             Self::Partition | Self::PartitionMixed => Some(Self::PartitionWrite),
             Self::Read | Self::ReadIn | Self::Mixed | Self::Scan => Some(Self::Write),
             Self::MergeWrite | Self::MergeRead => Some(Self::MergeWrite),
-            Self::Siblings | Self::Increment | Self::Cas | Self::Slice => Some(self),
+            Self::Siblings | Self::Increment | Self::Cas | Self::Slice | Self::Transfer => {
+                Some(self)
+            }
         }
     }
 }
@@ -131,6 +142,7 @@ impl fmt::Display for Workload {
             Self::Batch => "batch",
             Self::Slice => "slice",
             Self::MergeBatch => "merge-batch",
+            Self::Transfer => "transfer",
         })
     }
 }
@@ -153,6 +165,7 @@ pub(super) struct Tables {
     registers: Option<Registers>,
     points: Option<Points>,
     merged_points: Option<Points>,
+    accounts: Option<Accounts>,
 }
 
 impl Tables {
@@ -207,7 +220,7 @@ impl Tables {
             series = Some((read.await?, write.await?));
         }
         let mut registers = None;
-        if workloads.iter().any(|it| it.is_conditional()) {
+        if workloads.iter().any(|it| it.has_registers()) {
             create("registers", compare_and_set::COLUMNS, (!plain).then_some("lww")).await?;
             let insert = prepare(compare_and_set::INSERT).await?;
             registers = Some(Registers::new(insert, prepare(compare_and_set::UPDATE).await?));
@@ -224,11 +237,21 @@ impl Tables {
         if workloads.contains(&Workload::MergeBatch) {
             merged_points = Some(points_in("merged_points", Some("merge")).await?);
         }
+        let mut accounts = None;
+        if workloads.contains(&Workload::Transfer) {
+            for (table, columns) in transfer::TABLES {
+                create(table, columns, Some("lww")).await?;
+            }
+            let insert = prepare(transfer::INSERT).await?;
+            let select = prepare(transfer::SELECT).await?;
+            accounts = Some(Accounts::new(insert, select, prepare(transfer::BATCH).await?));
+        }
         let markers = ["?"; IN_KEYS as usize].join(", ");
         Ok(Self {
             read_in: prepare(&format!("SELECT k, v FROM cells WHERE k IN ({markers})")).await?,
             points,
             merged_points,
+            accounts,
             write: prepare("INSERT INTO cells (k, v) VALUES (?, ?)").await?,
             read: prepare("SELECT v FROM cells WHERE k = ?").await?,
             scan: prepare("SELECT k, v FROM cells WHERE token(k) >= ? LIMIT 1000").await?,
@@ -264,7 +287,10 @@ impl Tables {
         key: u32,
         value: &Bytes,
     ) -> Result<bool, String> {
-        if workload.is_conditional() {
+        if workload == Workload::Transfer {
+            return self.accounts()?.open(&self.session, key).await.map(|()| true);
+        }
+        if workload.has_registers() {
             return self.registers()?.reset(&self.session, key.into(), value).await.map(|()| true);
         }
         if workload == Workload::Slice {
@@ -282,7 +308,9 @@ impl Tables {
         value: &Bytes,
         choice: u64,
     ) -> Result<bool, String> {
-        if workload.is_conditional() {
+        if workload == Workload::Transfer {
+            return self.accounts()?.transfer(&self.session, (key, keys), choice).await;
+        } else if workload.has_registers() {
             let key = if workload == Workload::HotCas { CONTENDED_KEY } else { key.into() };
             return self.registers()?.compare_and_set(&self.session, key, value).await;
         } else if matches!(workload, Workload::Batch | Workload::MergeBatch) {
@@ -328,6 +356,20 @@ impl Tables {
             _ => self.send(&self.read, vec![key]).await?,
         };
         Ok(true)
+    }
+
+    /// Checks that the transfers have kept the total of the `keys` accounts.
+    pub(super) async fn verify_total(&self, keys: u32) -> Result<(), String> {
+        self.accounts()?.verify(&self.session, keys).await
+    }
+
+    /// Returns how many transfers have failed with `Overloaded` since the last call.
+    pub(super) fn take_overloaded(&self) -> u64 {
+        self.accounts.as_ref().map_or(0, Accounts::take_overloaded)
+    }
+
+    fn accounts(&self) -> Result<&Accounts, &'static str> {
+        self.accounts.as_ref().ok_or("there is no table of accounts")
     }
 
     fn points(&self, workload: Workload) -> Result<&Points, &'static str> {
