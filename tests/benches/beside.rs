@@ -2,11 +2,12 @@
 //! `make bench`.
 //!
 //! ```text
-//! saturated  raw echo, raw RocksDB and `starling bench` by turns, in rounds
-//! secured    an open and a secured cluster                        `beside/secured.rs`
-//! mix        the statements of everyday applications              `beside/mix.rs`
-//! uncached   data sets that are larger than the cache             `beside/uncached.rs`
-//! footprint  the bytes of a point on disk                         `beside/footprint.rs`
+//! saturated     raw echo, raw RocksDB and `starling bench` by turns, in rounds
+//! secured       an open and a secured cluster                     `beside/secured.rs`
+//! mix           the statements of everyday applications           `beside/mix.rs`
+//! uncached      data sets that are larger than the cache          `beside/uncached.rs`
+//! footprint     the bytes of a point on disk                      `beside/footprint.rs`
+//! transactions  their cost in single `IF`s, and contention        `beside/transactions.rs`
 //! ```
 //!
 //! A machine's speed varies from minute to minute. The first two parts therefore print the medians
@@ -38,6 +39,8 @@ mod mix;
 mod points;
 #[path = "beside/secured.rs"]
 mod secured;
+#[path = "beside/transactions.rs"]
+mod transactions;
 #[path = "beside/uncached.rs"]
 mod uncached;
 
@@ -56,7 +59,7 @@ use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
-const PARTS: [&str; 5] = ["saturated", "secured", "mix", "uncached", "footprint"];
+const PARTS: [&str; 6] = ["saturated", "secured", "mix", "uncached", "footprint", "transactions"];
 
 /// A workload fails if it takes more than this share of the baseline's CPU time.
 const RATIO_MAX: f64 = 1.05;
@@ -142,6 +145,7 @@ fn main() -> Result<()> {
     let is_known = chosen.split(',').all(|part| PARTS.contains(&part));
     ensure!(is_known, "PARTS={chosen}: choose among {}", PARTS.join(","));
     let mut slower = Vec::new();
+    let mut missed = Vec::new();
     for part in chosen.split(',') {
         let begun = wait::now();
         match (part, &programs.baseline) {
@@ -153,12 +157,19 @@ fn main() -> Result<()> {
             ("mix", _) => slower.extend(mix::compare(&programs)?),
             ("uncached", _) => slower.extend(uncached::compare(&programs)?),
             ("footprint", _) => footprint::measure(&programs)?,
+            ("transactions", _) => {
+                slower.extend(transactions::compare(&programs)?);
+                missed.extend(transactions::measure(&programs.starling)?);
+            }
             _ => continue,
         }
         eprintln!("{part} took {} s", begun.elapsed().as_secs());
     }
-    let names = slower.join(", ");
-    ensure!(slower.is_empty(), "over {RATIO_MAX} times the baseline's CPU time: {names}");
+    if !slower.is_empty() {
+        let names = slower.join(", ");
+        missed.push(format!("over {RATIO_MAX} times the baseline's CPU time: {names}"));
+    }
+    ensure!(missed.is_empty(), "{}", missed.join("; "));
     Ok(())
 }
 
@@ -235,6 +246,20 @@ fn bench(starling: &str, host: &str, workload: &str, more: &[&str]) -> Result<Co
 
 /// Runs workloads in one `starling bench` command, and returns their costs in the same order.
 fn bench_each(starling: &str, host: &str, workloads: &[&str], more: &[&str]) -> Result<Vec<Cost>> {
+    let cost = |outcome: &Value| {
+        let per_second = outcome["per_second"].as_f64().context("an outcome has no per_second")?;
+        Ok(Cost { cpu_us: outcome["cpu_us"].as_f64().unwrap_or(f64::NAN), per_second })
+    };
+    bench_outcomes(starling, host, workloads, more)?.iter().map(cost).collect()
+}
+
+/// Like [`bench_each`], but returns the JSON of each workload.
+fn bench_outcomes(
+    starling: &str,
+    host: &str,
+    workloads: &[&str],
+    more: &[&str],
+) -> Result<Vec<Value>> {
     let in_flight = match workloads {
         _ if workloads.contains(&"scan") => SCANS_IN_FLIGHT,
         ["read-in" | "slice" | "batch" | "merge-batch", ..] => MANY_ROWS_IN_FLIGHT,
@@ -250,11 +275,7 @@ fn bench_each(starling: &str, host: &str, workloads: &[&str], more: &[&str]) -> 
     }
     wait::output(&mut command, COMMAND_LIMIT)?;
     let report: Value = serde_json::from_slice(&std::fs::read(json.path())?)?;
-    let cost = |outcome: &Value| {
-        let per_second = outcome["per_second"].as_f64().context("an outcome has no per_second")?;
-        Ok(Cost { cpu_us: outcome["cpu_us"].as_f64().unwrap_or(f64::NAN), per_second })
-    };
-    report["outcomes"].as_array().context("the report has no outcomes")?.iter().map(cost).collect()
+    report["outcomes"].as_array().cloned().context("the report has no outcomes")
 }
 
 /// Measures `count` operations in this process.

@@ -327,7 +327,25 @@ pub(super) fn measure(sides: &mut [Side], workload: &Workload, time: Duration) -
     Ok(Usage { requests: u32::try_from(sent)?, elapsed, cpu })
 }
 
-/// Gives each workload a turn in each pass, and prints the totals.
+/// Gives each workload a turn in each pass, and returns the total of each.
+pub(super) fn take_turns(
+    title: &str,
+    sides: &mut [Side],
+    workloads: &[Workload],
+    passes: u32,
+    turn: Duration,
+) -> Result<Vec<Usage>> {
+    let mut usages = vec![Usage::default(); workloads.len()];
+    for pass in 1..=passes {
+        eprintln!("{title}: pass {pass} of {passes}");
+        for (workload, usage) in workloads.iter().zip(&mut usages) {
+            usage.add(&measure(sides, workload, turn)?);
+        }
+    }
+    Ok(usages)
+}
+
+/// Lets the workloads [take turns](take_turns), and prints the totals.
 ///
 /// Returns the workloads that exceed [`RATIO_MAX`], each named after `title`. The sides flush and
 /// compact in different turns, so that time counts only for the sum of all workloads.
@@ -338,15 +356,10 @@ pub(super) fn compare(
     passes: u32,
     turn: Duration,
 ) -> Result<Vec<String>> {
-    let mut usages = vec![Usage::default(); workloads.len()];
+    let mut usages = take_turns(title, sides, workloads, passes, turn)?;
     let mut all = Usage::default();
-    for pass in 1..=passes {
-        eprintln!("{title}: pass {pass} of {passes}");
-        for (workload, usage) in workloads.iter().zip(&mut usages) {
-            let taken = measure(sides, workload, turn)?;
-            usage.add(&taken);
-            all.add(&taken);
-        }
+    for usage in &usages {
+        all.add(usage);
     }
     let costs = sides.iter().map(|side| format!("CPU, {}", side.name));
     let shares = sides.iter().skip(1).map(|side| format!("share of {}", side.name));

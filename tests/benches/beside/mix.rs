@@ -53,6 +53,10 @@ pub(super) const SMALL: usize = 96;
 pub(super) const MANY: usize = 24;
 const LARGE: usize = 12;
 
+pub(super) const CONDITIONAL: Workload = Workload::new("insert if not exists", SMALL, |draw| {
+    Request::Prepared(format!("{INSERT_NAME} IF NOT EXISTS"), new_name(draw))
+});
+
 pub(super) const WORKLOADS: [Workload; 14] = [
     Workload::new("insert 10 columns", SMALL, |draw| user(new_key(draw), draw)),
     Workload::new("update 1 of 10 columns", SMALL, |draw| {
@@ -89,9 +93,7 @@ pub(super) const WORKLOADS: [Workload; 14] = [
     Workload::new("increment", SMALL, |draw| {
         Request::prepared("UPDATE $.hits SET n = n + 1 WHERE k = ?", [draw.key(USERS)])
     }),
-    Workload::new("insert if not exists", SMALL, |draw| {
-        Request::Prepared(format!("{INSERT_NAME} IF NOT EXISTS"), new_name(draw))
-    }),
+    CONDITIONAL,
     Workload::new("write 100 kB", LARGE, |draw| file(draw.random.below(FILES), draw)),
     Workload::new("read 100 kB", LARGE, |draw| {
         Request::prepared("SELECT v FROM $.files WHERE k = ?", [draw.key(FILES)])

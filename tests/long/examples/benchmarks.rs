@@ -21,7 +21,8 @@ fn the_benchmark_commands_report_their_workloads() -> Result<()> {
             // 127.0.0.1 is the default, so every line needs the address of this cluster.
             let output =
                 reader.sh(&format!("{} {}", line.replace(" 127.0.0.1", ""), reader.host))?;
-            ensure!(output.contains("write"), "{line}: {output}");
+            let workload = if line.contains("transfer") { "transfer" } else { "write" };
+            ensure!(output.contains(workload), "{line}: {output}");
         }
     }
     cluster.finish()
