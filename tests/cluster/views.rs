@@ -2,6 +2,7 @@
 
 mod events;
 mod hints;
+mod locks;
 mod repair;
 mod statistics;
 

@@ -25,6 +25,7 @@ mod cell_edits;
 mod cells;
 mod change_stream;
 mod changes;
+mod check;
 mod column;
 mod computed;
 mod condition;
@@ -113,7 +114,8 @@ pub use system::{
     is_gathered, is_system, records, views,
 };
 pub use system::{
-    CallStats, ChangeLogStats, DroppedTableStats, Measured, UsageStats, partition_key_text,
+    CallStats, ChangeLogStats, DroppedTableStats, Measured, TransactionHold, UsageStats,
+    partition_key_text,
 };
 pub use system::{CopyContent, CopyEntry, LocalCopy, NodeCopy, RowLookup};
 pub use transaction::{TRANSACTION_BYTES_MAX, TRANSACTION_PARTITIONS_MAX, TransactionPlan};

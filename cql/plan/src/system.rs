@@ -21,6 +21,7 @@ mod estimates;
 mod events;
 mod gathered;
 mod indexes;
+mod locks;
 mod node;
 mod repair_pairs;
 mod replicas;
@@ -55,6 +56,7 @@ pub use estimates::SizeEstimate;
 pub use events::ClusterEvent;
 pub use gathered::{NodeRows, is_gathered};
 pub use indexes::IndexStats;
+pub use locks::TransactionHold;
 pub use node::NodeQuery;
 pub use repair_pairs::RepairPair;
 pub use replicas::{CopyContent, CopyEntry, LocalCopy, NodeCopy, RowLookup};
@@ -74,6 +76,7 @@ pub mod records {
     pub use crate::system::estimates::{size_estimates, table_estimates};
     pub use crate::system::events::cluster_events;
     pub use crate::system::indexes::{built_indexes, indexes};
+    pub use crate::system::locks::locks;
     pub use crate::system::repair_pairs::repair_pairs;
     pub use crate::system::staleness::staleness;
     pub use crate::system::statistics::{hot_key, statement_stats, table_stats};
@@ -98,6 +101,7 @@ const TABLES: &[&[SystemTable]] = &[
     gathered::TABLES,
     events::TABLES,
     indexes::VIEWS,
+    locks::TABLES,
     repair_pairs::TABLES,
     replicas::TABLES,
     staleness::TABLES,

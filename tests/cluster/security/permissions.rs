@@ -34,6 +34,12 @@ const OF_DATA: &[(&str, &[&str])] = &[
     ("UPDATE app.cells SET v = 2 WHERE k = 3 IF v = 1", &["MODIFY", "SELECT"]),
     ("DELETE FROM app.t WHERE k = 3 AND c = 1 IF EXISTS", &["MODIFY", "SELECT"]),
     ("BEGIN BATCH DELETE FROM app.cells WHERE k = 1 APPLY BATCH", &["MODIFY"]),
+    ("CHECK app.cells WHERE k = 3 IF v = 1", &["SELECT"]),
+    (
+        "BEGIN BATCH CHECK app.cells WHERE k = 1 IF EXISTS DELETE FROM app.cells WHERE k = 1 \
+         APPLY BATCH",
+        &["MODIFY", "SELECT"],
+    ),
     ("TRUNCATE app.cells", &["MODIFY"]),
     ("CREATE TABLE IF NOT EXISTS app.t (k int PRIMARY KEY)", &["CREATE"]),
     ("CREATE TYPE IF NOT EXISTS app.pair (a int)", &["CREATE"]),
@@ -62,6 +68,8 @@ const OF_DATA: &[(&str, &[&str])] = &[
     ("SELECT * FROM system_views.cluster_disk_usage", &["SELECT"]),
     ("SELECT * FROM system_views.cluster_hints", &["SELECT"]),
     ("SELECT * FROM system_views.cluster_indexes", &["SELECT"]),
+    ("SELECT * FROM system_views.locks", &["SELECT"]),
+    ("SELECT * FROM system_views.cluster_locks", &["SELECT"]),
     ("SELECT * FROM system_views.cluster_memory", &["SELECT"]),
     ("SELECT * FROM system_views.cluster_statements", &["SELECT"]),
     ("SELECT * FROM system_views.memory", &["SELECT"]),
@@ -222,7 +230,7 @@ fn send_in_every_way(
 ) -> Result<Vec<(&'static str, Reply)>> {
     let mut replies =
         vec![("QUERY", user.query(text)?), ("EXECUTE", execute(user, id, &Ask::at(Quorum))?)];
-    let is_write = ["INSERT", "UPDATE", "DELETE"].iter().any(|verb| text.starts_with(verb));
+    let is_write = ["INSERT", "UPDATE", "DELETE", "CHECK"].iter().any(|verb| text.starts_with(verb));
     if is_write && !text.contains("RETURNING") {
         replies.push(("BATCH", batch(user, &[BatchStatement::Text(text)])?));
         replies.push(("prepared BATCH", batch(user, &[BatchStatement::Prepared(id)])?));

@@ -8,7 +8,7 @@
 use std::net::SocketAddr;
 
 use super::table::{Cells, NodeTable, Part, Rows, SystemColumn, SystemTable, clustering};
-use super::{activity, change_logs, indexes, views};
+use super::{activity, change_logs, indexes, locks, views};
 
 /// Defines the cluster-wide table of a per-node view.
 macro_rules! of_all_nodes {
@@ -30,6 +30,7 @@ pub(super) const TABLES: &[SystemTable] = &[
     of_all_nodes!("disk_usage", "approximate disk usage of each table on each node"),
     of_all_nodes!("hints", "hints that each node stores, by target node"),
     of_all_nodes!("indexes", "the build progress and size of each secondary index on each node"),
+    of_all_nodes!("locks", "the locks and decisions of transactions, by replica"),
     of_all_nodes!("memory", "the parts of each node's memory budget"),
     of_all_nodes!("repair", "when each node last repaired its rows with each other replica"),
     of_all_nodes!("requests", "client requests on each node: totals, rates for the last minute"),
@@ -38,7 +39,7 @@ pub(super) const TABLES: &[SystemTable] = &[
 
 /// Where the per-node views are defined.
 const SOURCES: &[&[SystemTable]] =
-    &[views::TABLES, activity::TABLES, change_logs::TABLES, indexes::VIEWS];
+    &[views::TABLES, activity::TABLES, change_logs::TABLES, indexes::VIEWS, locks::TABLES];
 
 /// The internode address of the node that a row comes from.
 const NODE: SystemColumn = clustering("node", "text");

@@ -110,6 +110,8 @@ pub enum NodeTable {
     Hints,
     /// `system_views.indexes`.
     Indexes,
+    /// `system_views.locks`.
+    Locks,
     /// `system_views.repair`.
     Repair,
     /// `system_views.repair_pairs`.
