@@ -37,6 +37,12 @@
 //! earlier batches, which must then be in the cut too. A node therefore acknowledges no new batch
 //! between its own cut and the last node's cut.
 //!
+//! **A transaction is whole or absent.** In keyspaces with decision groups, each proposer retains
+//! the rows of its decisions like a batch, and pauses like the batch log. It also retains single
+//! conditional writes, because transactions build on them. A decision from before the retention is
+//! stored on its proposer, and no checkpoint is taken until it is gone and a quorum has its rows.
+//! A backup that cannot show all this finishes no complete set of parts.
+//!
 //! **No dot is minted twice.** Restored rows keep the dots of the stores that stamped them. In
 //! another cluster, no store mints dots as those actors. In the same cluster, the rows arrive at
 //! `replica::write::apply` like rows from any peer. If a store finds one of its own version vector
@@ -45,6 +51,7 @@
 //! actor per cluster, table and table epoch, so the target continues none of another table's.
 
 mod catalog;
+mod decisions;
 mod dropped;
 mod error;
 mod exports;
@@ -60,6 +67,8 @@ mod replication;
 mod restore;
 mod roles;
 mod selection;
+#[cfg(feature = "faults")]
+mod simulated;
 mod steps;
 mod take;
 mod uploads;

@@ -37,6 +37,10 @@ enum Step {
         /// The file to create. It contains the password hashes of the roles.
         #[arg(long, value_name = "FILE")]
         output: PathBuf,
+        /// Confirm that no conditional write ran, and no lock was held, from the first copy to the
+        /// last. A source that has run transactions needs this.
+        #[arg(long)]
+        writes_stopped: bool,
     },
     /// Make a copy a node of the clone. It can never join its source again.
     Apply {
@@ -53,9 +57,11 @@ enum Step {
 #[expect(clippy::print_stdout, reason = "the output of the command")]
 pub(crate) fn clone(args: &CloneArgs) -> Exit {
     let output = match &args.step {
-        Step::Plan { data_dir, node, seed, output } => clone::plan(data_dir, node, seed)
-            .with_context(|| format!("cannot plan a clone from {}", data_dir.display()))
-            .and_then(|plan| write_plan(&plan, output)),
+        Step::Plan { data_dir, node, seed, output, writes_stopped } => {
+            clone::plan(data_dir, node, seed, *writes_stopped)
+                .with_context(|| format!("cannot plan a clone from {}", data_dir.display()))
+                .and_then(|plan| write_plan(&plan, output))
+        }
         Step::Apply { data_dir, plan } => apply(data_dir, plan),
     };
     match output {

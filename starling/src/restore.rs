@@ -65,6 +65,10 @@ impl StoredRows for Backup {
         self.0.origin()
     }
 
+    fn may_split_transactions(&self, keyspace: &str) -> bool {
+        self.0.may_split_transactions(keyspace)
+    }
+
     fn taken_us(&self) -> i64 {
         self.0.taken_us()
     }

@@ -1,6 +1,7 @@
 //! What an operator sees of a restore: its warnings, names, progress file and events.
 
 mod occupied;
+mod transactions;
 mod until;
 
 use std::fs;

@@ -29,7 +29,7 @@ pub struct BackupRequest {
 pub struct TakenBackup {
     /// The part of each node.
     pub parts: Vec<Copied>,
-    /// The reasons why a logged batch may be restored only in part.
+    /// The reasons why a logged batch or a transaction may be restored only in part.
     #[serde(default)]
     pub warnings: Vec<String>,
 }
@@ -78,7 +78,7 @@ pub struct Export {
     pub export: Uuid,
     /// The part of each node.
     pub parts: Vec<ExportedPart>,
-    /// The reasons why a logged batch may be restored only in part.
+    /// The reasons why a logged batch or a transaction may be restored only in part.
     pub warnings: Vec<String>,
     /// The name of the cluster.
     #[serde(default)]

@@ -21,6 +21,12 @@ pub struct RestoreTargets {
     pub warnings: Vec<String>,
     /// The ids of the target tables that may already have rows or tombstones.
     pub occupied: Vec<u32>,
+    /// The ids of the target tables with `conditional_only = true`.
+    #[serde(default)]
+    pub conditional_only: Vec<u32>,
+    /// The keyspaces of the backup that have run a transaction.
+    #[serde(default)]
+    pub with_transactions: Vec<String>,
     /// How many grants `/api/restore/roles/grant` would return.
     #[serde(default)]
     pub grants_due: usize,

@@ -126,6 +126,7 @@ async fn begin(
             note_event(&state, &RestoreTarget::subject(&tables), "restore started".to_owned());
             let mut plan = with_occupied(&state, tables, first_new).await;
             plan.warnings.extend(warnings);
+            plan.with_transactions.extend(stored.decision_groups.keyspaces().map(str::to_owned));
             (plan.grants_due, plan.roles_missing) = (grants_due, Some(roles_missing));
             (Extension(Effect(effect)), Json(plan)).into_response()
         }
@@ -150,8 +151,14 @@ async fn with_occupied(
     };
     let is_reported = |id: &u32| gathered.reports.iter().any(|(_, report)| report.0.contains(id));
     let ids = existing.iter().map(|(id, _)| *id);
+    let snapshot = state.cluster.snapshot();
+    let is_conditional_only = |id: &u32| {
+        let table = snapshot.as_ref().and_then(|it| it.table_by_id(TableId(*id)));
+        table.is_some_and(|table| table.is_conditional_only())
+    };
     RestoreTargets {
         cluster_id: state.status().cluster_id,
+        conditional_only: tables.iter().map(|to| to.table).filter(is_conditional_only).collect(),
         tables,
         warnings: silent.into_iter().map(warning).collect(),
         occupied: ids.filter(|id| silent.is_some() || is_reported(id)).collect(),

@@ -5,8 +5,10 @@ use std::path::PathBuf;
 
 use backup_store::RepositoryError;
 
+use super::decisions::DECISIONS_WAIT_MAX;
 use super::exports::EXPORTS_MAX;
 use super::manifest::PartError;
+use super::steps::{PAUSE_MAX, RETAINED_BYTES_MAX};
 use crate::store::engine::EngineError;
 
 /// Why a backup failed.
@@ -34,7 +36,7 @@ pub enum BackupError {
     /// The node is fenced: it may hold rows that were deleted, and lack others.
     #[error("the node is recovering rows from the other replicas: wait until it is ready")]
     Recovering,
-    #[error("other backups are taking their snapshots: try again in three minutes")]
+    #[error("other backups are taking their snapshots: try again in four minutes")]
     Busy,
     /// The node has lost the state of this backup between two steps.
     #[error("the node restarted, timed out or resumed another backup in this folder meanwhile")]
@@ -69,6 +71,28 @@ pub enum BackupError {
          take another backup"
     )]
     Apart,
+    #[error(
+        "a committed transaction has not written all its rows within {DECISIONS_WAIT_MAX:?}, so \
+         the backup could hold a part of it: see system_views.cluster_locks, and start the nodes \
+         that are down"
+    )]
+    OpenTransaction,
+    #[error(
+        "the node could not retain all conditional writes and logged batches (limit {} MiB), so \
+         the backup could hold a part of a transaction: take it again under less load",
+        RETAINED_BYTES_MAX >> 20
+    )]
+    Gap,
+    #[error(
+        "the nodes repeatedly took more than {PAUSE_MAX:?} to respond, so the backup could hold a \
+         part of a transaction: take it again under less load"
+    )]
+    LateCut,
+    #[error(
+        "keyspace {keyspace} ran its first transaction during the backup, which could hold a part \
+         of it: take the backup again"
+    )]
+    FirstTransaction { keyspace: String },
     #[error("no node has a backup in {folder}: see `starling backup --list`")]
     NoBackup { folder: String },
     #[error(

@@ -133,8 +133,8 @@ impl PartWriter {
         Ok(bytes)
     }
 
-    /// Removes the unfinished part, which this writer has created.
-    fn discard(&self) {
+    /// Removes the unfinished part. A part that an earlier attempt has finished stays.
+    pub(super) fn discard(&self) {
         let _ = fs::remove_dir_all(&self.partial);
         self.remove_new_folder();
     }

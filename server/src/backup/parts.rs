@@ -136,6 +136,8 @@ pub struct BackupParts {
     logged: LoggedRows,
     replayed: Option<ReplayedRows>,
     metadata: ClusterMetadata,
+    /// Whether these are the parts of all nodes from one attempt, each with its retained writes.
+    is_one_cut: bool,
 }
 
 /// An opened part.
@@ -194,8 +196,11 @@ impl BackupParts {
         };
         let read = found.into_iter().map(read).collect::<Result<Vec<_>, PartsError>>()?;
         belong_together(read.iter().map(|(folder, manifest, _)| (folder.as_path(), manifest)))?;
-        if !accepts_missing {
-            refuse_missing(&read.iter().map(|(_, manifest, _)| manifest).collect::<Vec<_>>())?;
+        let manifests: Vec<_> = read.iter().map(|(_, manifest, _)| manifest).collect();
+        let mut is_one_cut = manifests.iter().all(|other| other.backup == manifests[0].backup);
+        match refuse_missing(&manifests) {
+            Err(_) if accepts_missing => is_one_cut = false,
+            complete => complete?,
         }
         let newest = read.iter().map(|(_, _, metadata)| metadata).max_by_key(|it| it.epoch);
         let metadata = newest.expect("there is a part").clone();
@@ -214,11 +219,16 @@ impl BackupParts {
         let mut logged = LoggedRows::default();
         for part in &parts {
             match logged.add_part(part, &metadata.waits) {
-                Err(PartsError::BatchLog { .. }) if accepts_missing => {}
+                Err(PartsError::BatchLog { .. }) if accepts_missing => is_one_cut = false,
                 added => added?,
             }
         }
-        Ok(Self { opened: parts, logged, replayed: None, metadata })
+        Ok(Self { opened: parts, logged, replayed: None, metadata, is_one_cut })
+    }
+
+    /// Whether these parts may hold only a part of a transaction in a keyspace.
+    pub fn may_split_transactions(&self, keyspace: &str) -> bool {
+        !self.is_one_cut && self.metadata.decision_groups.has(keyspace)
     }
 
     /// The cluster metadata at the time of the backup.

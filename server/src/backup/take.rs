@@ -1,8 +1,10 @@
 //! Coordinates a backup: sends each of its [steps](super::steps) to all nodes.
 //!
 //! Invariant: no node receives a step before all nodes have responded to the previous one. A node
-//! that fails a step receives no further step, and the others finish their parts.
+//! that fails a step receives no further step, and the others finish their parts. With
+//! transactions, no node finishes its part unless all have taken part in one cut.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,12 +14,14 @@ use bytes::Bytes;
 use futures::future::join_all;
 use schema::{Member, Snapshot};
 
+use super::decisions::DECISIONS_WAIT_MAX;
 use super::error::BackupError;
 use super::exports::Exports;
 use super::last_backup::LastBackup;
 use super::part_writer::{CopyOrder, checked, name_of};
 use super::steps::{Coverage, PAUSE_MAX, Participant, RETAINED_BYTES_MAX, Step, StepOutcome};
 use crate::clock::Random;
+use crate::faults::Faults;
 use crate::peer::{
     Call, CallFailure, Class, PeerAnswer, PeerRequest, Peers, Refusal, decode, encode,
 };
@@ -33,6 +37,9 @@ const FINISH_MAX: Duration = Duration::from_secs(30);
 /// The timeout for the steps that do not use the disk.
 const STEP_MAX: Duration = Duration::from_secs(10);
 
+/// How often the cut of a backup with transactions is tried, if it takes longer than its pause.
+const CUTS_MAX: u32 = 3;
+
 /// The dependencies of [`Backups`].
 pub struct BackupServiceParts {
     /// Fetches newer metadata.
@@ -47,6 +54,8 @@ pub struct BackupServiceParts {
     pub gc_age: Duration,
     /// The data directory, which holds the temporary parts of exports.
     pub data_dir: PathBuf,
+    /// The planted bugs.
+    pub faults: Faults,
 }
 
 /// Takes backups, and manages their files.
@@ -54,7 +63,7 @@ pub struct Backups {
     pub(super) parts: BackupServiceParts,
     pub(super) exports: Arc<Exports>,
     pub(super) last: Arc<LastBackup>,
-    participant: Participant,
+    pub(super) participant: Participant,
 }
 
 /// Which members take part in a backup.
@@ -86,8 +95,14 @@ impl Backups {
         let Peers { cluster, clock, .. } = parts.peers.clone();
         let replica = Arc::clone(&parts.replica);
         let exports = Arc::new(Exports::new(parts.data_dir.clone(), Arc::clone(&clock)));
-        let participant =
-            Participant::new(cluster, replica, clock, parts.gc_age, Arc::clone(&exports));
+        let participant = Participant::new(
+            cluster,
+            replica,
+            clock,
+            parts.gc_age,
+            Arc::clone(&exports),
+            parts.faults,
+        );
         let last = Arc::new(LastBackup::load(&parts.data_dir));
         Self { parts, exports, last, participant }
     }
@@ -116,7 +131,7 @@ impl Backups {
 
     /// Executes a [`PeerRequest::BackupStep`] and returns the body for [`PeerAnswer::Copied`].
     pub async fn step_for(&self, step: &[u8]) -> Result<Bytes, Refusal> {
-        let outcome = self.participant.execute(decode(step)?).await;
+        let outcome = self.participant.execute_for_peer(decode(step)?).await;
         Ok(encode(&outcome.map_err(|error| error.to_string())))
     }
 
@@ -172,7 +187,7 @@ impl Backups {
         let members = snapshot.value.members.iter().map(name_of).collect();
         let order = CopyOrder { folder, backup, members, resume };
         let TakenBackup { parts, mut warnings } =
-            self.run_steps(asked, order, is_temporary).await?;
+            self.run_steps(snapshot, asked, order, is_temporary).await?;
         let times = parts.iter().map(|copy| copy.taken_us);
         let (first_us, last_us) = (times.clone().min().unwrap_or(0), times.max().unwrap_or(0));
         if Duration::from_micros(last_us.abs_diff(first_us)) > self.parts.gc_age / 2 {
@@ -197,20 +212,71 @@ impl Backups {
 
     async fn run_steps(
         &self,
+        snapshot: &Snapshot,
         members: &[&Member],
         order: CopyOrder,
         is_temporary: bool,
     ) -> Result<TakenBackup, BackupError> {
         let copy = if is_temporary { Step::CopyTemporarily } else { Step::Copy };
-        let clock = &self.parts.peers.clock;
+        let backup = order.backup;
+        let lacks_members = members.len() < snapshot.value.members.len();
+        // One node of several cannot keep transactions whole. It does not wait for them, so that
+        // it can be backed up while the others are down.
+        let is_alone = lacks_members && members.len() == 1;
+        let keyspaces = if is_alone { BTreeSet::new() } else { with_transactions(snapshot) };
+        let (begin, begin_max, cuts_max) = if keyspaces.is_empty() {
+            (Step::Begin(backup), STEP_MAX, 1)
+        } else {
+            let begin = Step::BeginWithTransactions(backup, keyspaces.clone());
+            (begin, STEP_MAX + DECISIONS_WAIT_MAX, CUTS_MAX)
+        };
         let mut nodes: Vec<_> = members.iter().map(|it| (*it, Progress::Running)).collect();
-        self.step_all(&mut nodes, Step::Begin(order.backup), STEP_MAX).await;
-        self.step_all(&mut nodes, copy(order.clone()), COPY_MAX).await;
-        let cut_begun = clock.now();
-        self.step_all(&mut nodes, Step::Cut(order.backup), STEP_MAX).await;
-        let was_cut_late = nodes.len() > 1 && clock.now() > cut_begun + PAUSE_MAX;
-        self.step_all(&mut nodes, Step::Finish(order.backup), FINISH_MAX).await;
-        summarize(nodes, was_cut_late, is_temporary)
+        self.step_all(&mut nodes, begin, begin_max).await;
+        self.step_all(&mut nodes, copy(order), COPY_MAX).await;
+        let was_cut_late = !self.cut_all(&mut nodes, backup, cuts_max).await;
+        // The responses have brought the metadata of every node that may have led a transaction.
+        let now = self.parts.peers.cluster.snapshot();
+        let keyspaces_now = with_transactions(now.as_deref().unwrap_or(snapshot));
+        if !is_alone && let Err(error) = check_cut(&nodes, was_cut_late, &keyspaces, &keyspaces_now)
+        {
+            self.step_all(&mut nodes, Step::Abandon(backup), FINISH_MAX).await;
+            return Err(error);
+        }
+        self.step_all(&mut nodes, Step::Finish(backup), FINISH_MAX).await;
+        let is_kept = |(_, progress): &(&Member, Progress)| {
+            matches!(progress, Progress::Finished(_, Coverage::EarlierAttempt))
+        };
+        let is_one_cut = !lacks_members && !nodes.iter().any(is_kept);
+        let can_resume = !is_temporary && keyspaces_now.is_empty();
+        let mut taken = summarize(nodes, was_cut_late, can_resume)?;
+        if !is_one_cut && !keyspaces_now.is_empty() {
+            taken.warnings.push(format!(
+                "this backup may hold a part of a transaction, because its snapshots were not \
+                 taken on all nodes together. A restore of these keyspaces needs \
+                 --accept-missing: {}",
+                Vec::from_iter(keyspaces_now).join(", ")
+            ));
+        }
+        Ok(taken)
+    }
+
+    /// Cuts on all nodes, up to `cuts_max` times. Returns whether the last cut has reached every
+    /// node before the first node's pause could end.
+    async fn cut_all(
+        &self,
+        nodes: &mut [(&Member, Progress)],
+        backup: u128,
+        cuts_max: u32,
+    ) -> bool {
+        let clock = &self.parts.peers.clock;
+        for _ in 0..cuts_max {
+            let begun = clock.now();
+            self.step_all(nodes, Step::Cut(backup), STEP_MAX).await;
+            if nodes.len() <= 1 || clock.now() <= begun + PAUSE_MAX {
+                return true;
+            }
+        }
+        false
     }
 
     /// Has all running nodes execute a step, and waits for their responses.
@@ -254,11 +320,41 @@ impl Backups {
     }
 }
 
+/// Returns the keyspaces that have run a transaction.
+fn with_transactions(snapshot: &Snapshot) -> BTreeSet<String> {
+    snapshot.value.decision_groups.keyspaces().map(str::to_owned).collect()
+}
+
+/// Checks that the cut keeps all transactions whole. `retained` are the keyspaces that had
+/// transactions when the backup began, and `keyspaces` those that have them now.
+fn check_cut(
+    nodes: &[(&Member, Progress)],
+    was_cut_late: bool,
+    retained: &BTreeSet<String>,
+    keyspaces: &BTreeSet<String>,
+) -> Result<(), BackupError> {
+    if keyspaces.is_empty() {
+        return Ok(());
+    }
+    let failure = |(member, progress): &(&Member, Progress)| {
+        let Progress::Failed(why) = progress else { return None };
+        Some(format!("{}: {why}", member.internode))
+    };
+    let failures: Vec<_> = nodes.iter().filter_map(failure).collect();
+    if !failures.is_empty() {
+        return Err(BackupError::Failed { nodes: failures, can_resume: false });
+    }
+    if let Some(keyspace) = keyspaces.difference(retained).next() {
+        return Err(BackupError::FirstTransaction { keyspace: keyspace.clone() });
+    }
+    if was_cut_late { Err(BackupError::LateCut) } else { Ok(()) }
+}
+
 /// Returns the parts and the warnings, or the errors of all nodes that made no part.
 fn summarize(
     nodes: Vec<(&Member, Progress)>,
     was_cut_late: bool,
-    is_temporary: bool,
+    can_resume: bool,
 ) -> Result<TakenBackup, BackupError> {
     let (mut parts, mut causes, mut failures) = (Vec::new(), Vec::new(), Vec::new());
     for (member, progress) in nodes {
@@ -273,7 +369,7 @@ fn summarize(
         }
     }
     if !failures.is_empty() {
-        let can_resume = !is_temporary && !parts.is_empty();
+        let can_resume = can_resume && !parts.is_empty();
         return Err(BackupError::Failed { nodes: failures, can_resume });
     }
     if was_cut_late {
@@ -307,6 +403,33 @@ mod tests {
     use schema::testing::member;
 
     use super::*;
+
+    #[test]
+    fn with_transactions_no_part_is_finished_unless_the_cut_is_complete() {
+        let member = member(1);
+        let names = |names: &[&str]| -> BTreeSet<String> {
+            names.iter().copied().map(str::to_owned).collect()
+        };
+        let check = |progress, was_cut_late, retained: &[&str], now: &[&str]| {
+            check_cut(&[(&member, progress)], was_cut_late, &names(retained), &names(now))
+        };
+        let failed = || Progress::Failed("full".to_owned());
+        check(failed(), true, &[], &[]).unwrap();
+        check(Progress::Running, false, &["a", "dropped"], &["a"]).unwrap();
+        let late = check(Progress::Running, true, &["a"], &["a"]);
+        assert!(matches!(late, Err(BackupError::LateCut)), "{late:?}");
+        let first = check(Progress::Running, false, &["a"], &["a", "b"]).unwrap_err().to_string();
+        assert!(first.starts_with("keyspace b ran its first transaction"), "{first}");
+        let error = check(failed(), false, &["a"], &["a"]).unwrap_err().to_string();
+        assert!(error.ends_with("full. Fix the cause, and run it again"), "{error}");
+    }
+
+    #[test]
+    fn the_timeouts_of_all_steps_fit_into_a_session() {
+        let begin = STEP_MAX + DECISIONS_WAIT_MAX;
+        let all = begin + COPY_MAX + CUTS_MAX * STEP_MAX + FINISH_MAX;
+        assert!(all < super::super::steps::SESSION_MAX, "{all:?}");
+    }
 
     #[test]
     fn every_gap_in_the_logged_batches_is_a_warning() {

@@ -9,6 +9,10 @@
 //! Host ids stay, and with them the ring and the hints. As after a rollback, the new store ids end
 //! writer ids, receipts and trust, and each node recovers rows and Paxos state behind its fence.
 //!
+//! The copies have no common cut, and that recovery may cancel a decision, because no store's votes
+//! count. Transactions are therefore whole only if none was open from the first copy to the last.
+//! The decision groups stay in the metadata, so a lock in a copy ends like any other.
+//!
 //! Invariant: from its first change on, a copy starts only as a member of the clone. Its metadata
 //! has no address of the source, and it refuses seeds at those addresses at its first start, or
 //! if it has lost that metadata.
@@ -55,17 +59,28 @@ struct CloneMark {
 }
 
 /// Plans a clone from the copy in `path`. `nodes` has the old and the new address of each member,
-/// and `seeds` are new addresses.
+/// and `seeds` are new addresses. With `were_writes_stopped`, the operator states that no
+/// conditional write ran while the copies were made.
 ///
 /// # Errors
-/// The copy cannot be opened, or the addresses do not fit its members.
+/// The copy cannot be opened, the addresses do not fit its members, or the copies may hold a part
+/// of a transaction.
 pub fn plan(
     path: &Path,
     nodes: &[(NodeAddress, NodeAddress)],
     seeds: &[NodeAddress],
+    were_writes_stopped: bool,
 ) -> Result<ClonePlan> {
     let store = StoppedStore::open(path)?;
-    ClonePlan::new(metadata(&store)?, store.time_us()?, nodes, seeds)
+    let value = metadata(&store)?;
+    ensure!(
+        were_writes_stopped || value.decision_groups.is_empty(),
+        "the copies may hold a part of a transaction in these keyspaces: {}. Restore a backup \
+         instead. Or stop their conditional writes, make the copies once \
+         system_views.cluster_locks is empty, and add --writes-stopped",
+        value.decision_groups.keyspaces().collect::<Vec<_>>().join(", ")
+    );
+    ClonePlan::new(value, store.time_us()?, nodes, seeds)
 }
 
 /// Makes the copy in `path` a node of the clone. A repeated call finishes an interrupted one, and

@@ -20,7 +20,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use crate::auth::Credentials;
-use crate::backup::{DroppedTables, Restore};
+use crate::backup::{Backups, DroppedTables, Restore};
 use crate::clock::{Clock, Random, SystemClock};
 use crate::cluster::Cluster;
 use crate::config::Config;
@@ -155,6 +155,8 @@ pub struct AdminServices {
     pub dropped: Arc<DroppedTables>,
     /// Restores them.
     pub restore: Arc<Restore>,
+    /// Executes the steps of backups.
+    pub backups: Arc<Backups>,
     /// Begins erasures.
     pub eraser: Arc<Eraser>,
 }

@@ -320,6 +320,7 @@ impl NodeParts {
             random: self.random.clone(),
             gc_age: self.config.gc.age,
             data_dir: std::path::absolute(data_dir).unwrap_or_else(|_| data_dir.clone()),
+            faults: self.config.faults(),
         }))
     }
 

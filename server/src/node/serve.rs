@@ -410,6 +410,7 @@ impl NodeParts {
                 metadata_cache: Arc::clone(&self.metadata_cache),
                 dropped: Arc::clone(&self.dropped),
                 restore: Arc::new(self.restore()),
+                backups: Arc::clone(&backups),
                 eraser: Arc::clone(&eraser),
             };
             jobs.start("orders", execute(proposals, services, clock, orders.clone()));

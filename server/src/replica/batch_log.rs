@@ -20,6 +20,7 @@ mod retention;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
+use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Weak};
 
 use bytes::{BufMut, Bytes};
@@ -68,6 +69,8 @@ struct Shared {
     kept: Mutex<BatchIndex>,
     /// Notified when a batch is added.
     came: Notify,
+    /// The number of retentions that take conditional writes.
+    conditional_retentions: AtomicUsize,
 }
 
 #[derive(Default)]

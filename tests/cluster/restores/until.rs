@@ -15,7 +15,7 @@ const MODES: [&str; 3] = ["lww", "siblings", "merge"];
 const SMALL: &str = "CREATE TABLE app.t (k int PRIMARY KEY, v text) WITH cdc = true";
 
 /// Returns the current time as `--until` takes it.
-fn now() -> Result<String> {
+pub(super) fn now() -> Result<String> {
     let text = wait::output(Command::new("date").args(["-u", "+%Y-%m-%dT%H:%M:%S.%6NZ"]), LIMIT)?;
     Ok(text.trim().to_owned())
 }

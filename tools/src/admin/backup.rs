@@ -20,7 +20,7 @@ use super::repository::KeyArgs;
 use super::{AdminArgs, ended, warn};
 
 /// The request timeout. The nodes time out earlier.
-const LIMIT: Duration = Duration::from_mins(4);
+const LIMIT: Duration = Duration::from_mins(5);
 
 /// `starling backup`.
 #[derive(Debug, Clone, clap::Args)]

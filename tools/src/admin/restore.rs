@@ -24,6 +24,7 @@ mod remote;
 mod roles;
 mod scratch;
 mod selection;
+mod transactions;
 mod transfer;
 mod until;
 
@@ -125,6 +126,12 @@ enum RestoreError {
          accept the conflicts with --merge"
     )]
     Occupied { tables: String },
+    #[error(
+        "no row was restored, because table {table} accepts only conditional writes, and has rows \
+         or tombstones or would get the rows of several tables. Restore under another name with \
+         --into, or first run ALTER TABLE {table} WITH conditional_only = false"
+    )]
+    ConditionalOnly { table: String },
     #[error(
         "the rows are restored, but not all grants: {0}. Run the same command again as a superuser \
          to finish the restore"

@@ -2,8 +2,8 @@
 
 use repair::logged::{BatchId, LoggedBatch, LoggedWrite};
 use ring::StoreId;
-use schema::Conflict;
-use schema::testing::founded;
+use schema::testing::{after, founded};
+use schema::{Conflict, MetadataChange};
 use types::Consistency;
 
 use super::super::logged_rows::encode_cut;
@@ -178,6 +178,27 @@ fn a_missing_part_is_reported_and_can_be_skipped() {
     BackupParts::open(&[one], true).unwrap();
     std::fs::create_dir(home.path().join("empty")).unwrap();
     assert!(refusal(&[home.path().join("empty")]).ends_with("contains no backup part"));
+}
+
+#[test]
+fn a_missing_part_or_batch_log_may_split_the_transactions_of_a_keyspace() {
+    let home = tempfile::tempdir().unwrap();
+    let add = MetadataChange::AddDecisionGroups { keyspace: "app".to_owned(), drawn: 1 };
+    let metadata = after(with_table(1), &[add]);
+    let may_split = |folders: &[&PathBuf]| {
+        let folders: Vec<_> = folders.iter().copied().cloned().collect();
+        let mut parts = BackupParts::open(&folders, true).unwrap();
+        parts.metadata = metadata.clone();
+        assert!(!parts.may_split_transactions("other"));
+        parts.may_split_transactions("app")
+    };
+    let [a, b] = ["a", "b"].map(|node| part(home.path(), node, 0, &[]));
+    assert!(!may_split(&[&a, &b]));
+    assert!(may_split(&[&a]));
+    let elsewhere = tempfile::tempdir().unwrap();
+    let damaged = [(record(1, OWN_STORE, &[]).0, Bytes::new())];
+    let spoilt = part_with_log(elsewhere.path(), "b", 0, &[], &[], Some(&damaged));
+    assert!(may_split(&[&a, &spoilt]));
 }
 
 #[test]

@@ -2,24 +2,28 @@
 //!
 //! Nodes take their checkpoints at different moments. A batch can therefore be in one checkpoint
 //! and not in another, while no checkpoint contains its log record. `crate::backup` explains how
-//! the retained records close this gap.
+//! the retained records close this gap. In keyspaces with transactions, the rows of conditional
+//! writes are retained as if each were a finished batch.
 //!
 //! Invariant: a cut contains every batch that this node acknowledged before the cut, unless the
 //! batch was withdrawn, or was finished before the retention began. No other batch is acknowledged
 //! until the pause after the cut ends.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use repair::logged::{BatchId, LoggedBatch};
+use repair::logged::{BatchId, LoggedBatch, LoggedWrite};
 use ring::StoreId;
 use schema::KeyRange;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
+use types::Consistency;
 
-use super::{BatchLog, PREFIX, Shared, key, read_key, read_stored};
+use super::{BatchLog, PREFIX, Shared, key, read_key, read_stored, stored};
+use crate::row_list::RowList;
 use crate::store::engine::{Engine, EngineError, Family};
 
 /// Keeps the records of finished batches in memory until it is dropped.
@@ -53,6 +57,8 @@ pub struct BatchRecord {
 
 /// The state that a [`Retention`] shares with the batch log.
 pub(super) struct Retained {
+    /// The keyspaces whose conditional writes are retained.
+    keyspaces: BTreeSet<String>,
     finished: Mutex<FinishedBatches>,
     /// Until when acknowledgements of stored batches wait.
     paused_until: watch::Sender<Option<Instant>>,
@@ -65,11 +71,16 @@ struct FinishedBatches {
 }
 
 impl BatchLog {
-    /// Starts to retain up to `bytes_max` of finished batches. Retentions are independent.
-    pub fn retain(&self, bytes_max: usize) -> Retention {
+    /// Starts to retain up to `bytes_max` of finished batches, and of the conditional writes in
+    /// `keyspaces`. Retentions are independent.
+    pub fn retain(&self, bytes_max: usize, keyspaces: BTreeSet<String>) -> Retention {
+        if !keyspaces.is_empty() {
+            self.state.conditional_retentions.fetch_add(1, Ordering::SeqCst);
+        }
         let finished =
             FinishedBatches { records: BTreeMap::new(), bytes_left: bytes_max, has_gaps: false };
         let retained = Arc::new(Retained {
+            keyspaces,
             finished: Mutex::new(finished),
             paused_until: watch::Sender::new(None),
         });
@@ -81,21 +92,36 @@ impl BatchLog {
         Retention { retained, log, engine, cut: BTreeSet::new() }
     }
 
+    /// Whether a retention takes the conditional writes of a keyspace. While none takes any, this
+    /// is one atomic load.
+    pub fn retains_conditional(&self, keyspace: &str) -> bool {
+        self.state.conditional_retentions.load(Ordering::SeqCst) > 0
+            && !self.retentions_of(keyspace).is_empty()
+    }
+
+    /// Retains the rows of a chosen proposal as one batch, and then waits until the pauses after
+    /// the cuts are over. Each element of `rows` is the [`RowList`] of one CQL partition.
+    pub async fn retain_conditional(&self, keyspace: &str, id: BatchId, rows: &[Bytes]) {
+        let retentions = self.retentions_of(keyspace);
+        if rows.iter().any(|list| !list.is_empty()) {
+            let record = self.record_of(rows);
+            for retained in &retentions {
+                retained.finished.lock().add(id, record.as_ref());
+            }
+        }
+        wait_for_pauses(retentions).await;
+    }
+
     /// Copies the record of a finished batch into each retention. Call this before the record is
     /// deleted.
     pub(super) fn retain_finished(&self, id: BatchId) {
-        let mut stored = None;
+        let mut read = None;
         for retained in self.retentions() {
-            let stored = stored.get_or_insert_with(|| self.engine.get(Family::Local, &key(id)));
-            let mut finished = retained.finished.lock();
-            match stored {
+            let read = read.get_or_insert_with(|| self.engine.get(Family::Local, &key(id)));
+            match read {
                 Ok(None) => {}
-                Ok(Some(_)) if finished.records.contains_key(&id) => {}
-                Ok(Some(record)) if record.len() <= finished.bytes_left => {
-                    finished.bytes_left -= record.len();
-                    finished.records.insert(id, record.clone());
-                }
-                Ok(Some(_)) | Err(_) => finished.has_gaps = true,
+                Ok(Some(record)) => retained.finished.lock().add(id, Some(record)),
+                Err(_) => retained.finished.lock().add(id, None),
             }
         }
     }
@@ -103,15 +129,25 @@ impl BatchLog {
     /// Waits until the pauses after the cuts are over. Call this between storing a batch and
     /// acknowledging it. A later cut has the batch, so its pause does not apply.
     pub(super) async fn wait_for_cut(&self) {
-        let pause_of = |retained: &Arc<Retained>| {
-            let until = (*retained.paused_until.borrow())?;
-            Some((until, retained.paused_until.subscribe()))
-        };
-        let pauses: Vec<_> = self.retentions().iter().filter_map(pause_of).collect();
-        for (until, mut pause) in pauses {
-            // The pause also ends at its deadline, and when the retention is dropped.
-            let _ = timeout_at(until, pause.wait_for(Option::is_none)).await;
+        wait_for_pauses(self.retentions()).await;
+    }
+
+    /// Encodes rows as a stored batch. Returns `None` if a list is malformed.
+    fn record_of(&self, rows: &[Bytes]) -> Option<Bytes> {
+        let mut writes = Vec::new();
+        for list in rows.iter().filter(|list| !list.is_empty()) {
+            let rows = RowList::read(list.clone())?;
+            writes.push(LoggedWrite { level: Consistency::Quorum, rows });
         }
+        let batch = LoggedBatch { holders: Vec::new(), writes };
+        // With the id of this store, a restore never skips the record because of its age.
+        Some(stored(self.commits.store_identity().store, &batch.encode()))
+    }
+
+    fn retentions_of(&self, keyspace: &str) -> Vec<Arc<Retained>> {
+        let mut retentions = self.retentions();
+        retentions.retain(|retained| retained.keyspaces.contains(keyspace));
+        retentions
     }
 
     fn retentions(&self) -> Vec<Arc<Retained>> {
@@ -120,8 +156,18 @@ impl BatchLog {
 }
 
 impl Retention {
+    /// Whether it takes the conditional writes of any keyspace.
+    pub fn has_keyspaces(&self) -> bool {
+        !self.retained.keyspaces.is_empty()
+    }
+
+    /// Whether it takes the conditional writes of this keyspace.
+    pub fn has_keyspace(&self, keyspace: &str) -> bool {
+        self.retained.keyspaces.contains(keyspace)
+    }
+
     /// Fixes the set of batches for the backup, and pauses the acknowledgement of further batches
-    /// until [`Self::resume`] or the deadline.
+    /// until [`Self::resume`] or the deadline. A later call replaces the set and the deadline.
     pub fn cut(&mut self, deadline: Instant) {
         self.retained.paused_until.send_replace(Some(deadline));
         // The order matters: a batch is retained before it leaves the index.
@@ -150,6 +196,28 @@ impl Retention {
     }
 }
 
+impl Drop for Retention {
+    fn drop(&mut self) {
+        if self.has_keyspaces() {
+            self.log.conditional_retentions.fetch_sub(1, Ordering::SeqCst);
+        }
+    }
+}
+
+impl FinishedBatches {
+    /// Adds a record, or notes a gap if it does not fit. `None` is a record that is unreadable.
+    fn add(&mut self, id: BatchId, record: Option<&Bytes>) {
+        match record {
+            Some(_) if self.records.contains_key(&id) => {}
+            Some(record) if record.len() <= self.bytes_left => {
+                self.bytes_left -= record.len();
+                self.records.insert(id, record.clone());
+            }
+            _ => self.has_gaps = true,
+        }
+    }
+}
+
 impl BatchRecord {
     /// The keys of all records in [`Family::Local`].
     pub fn keys() -> KeyRange {
@@ -165,6 +233,19 @@ impl BatchRecord {
     /// Encodes the record as the batch log stores it.
     #[cfg(test)]
     pub(crate) fn encode(&self) -> (Bytes, Bytes) {
-        (key(self.id), super::stored(self.store, &self.batch.encode()))
+        (key(self.id), stored(self.store, &self.batch.encode()))
+    }
+}
+
+/// Waits for the pauses that have begun. Each also ends at its deadline, and when its retention is
+/// dropped, so the wait must hold no reference to that.
+async fn wait_for_pauses(retentions: Vec<Arc<Retained>>) {
+    let pause_of = |retained: Arc<Retained>| {
+        let until = (*retained.paused_until.borrow())?;
+        Some((until, retained.paused_until.subscribe()))
+    };
+    let pauses: Vec<_> = retentions.into_iter().filter_map(pause_of).collect();
+    for (until, mut pause) in pauses {
+        let _ = timeout_at(until, pause.wait_for(Option::is_none)).await;
     }
 }

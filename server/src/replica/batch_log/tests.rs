@@ -8,6 +8,7 @@ use tokio::time::timeout;
 use super::*;
 use crate::clock::{Clock as _, SystemClock};
 use crate::fixture::{open_store, running_replica};
+use crate::row_list::RowList;
 use crate::store::simulated::MemoryDisk;
 
 fn id(number: i64) -> BatchId {
@@ -101,7 +102,7 @@ async fn a_cut_has_the_pending_and_the_retained_batches_and_no_withdrawn_one() {
     keep(1).await;
     keep(2).await;
     finish(1).await;
-    let mut retention = log.retain(1 << 20);
+    let mut retention = log.retain(1 << 20, BTreeSet::new());
     for number in 3..=7 {
         keep(number).await;
     }
@@ -123,7 +124,7 @@ async fn a_cut_has_the_pending_and_the_retained_batches_and_no_withdrawn_one() {
 async fn each_of_two_retentions_has_its_batches_and_its_pause() {
     const SECOND: Duration = Duration::from_secs(1);
     let log = log(&MemoryDisk::new());
-    let mut retentions = [(); 2].map(|()| log.retain(1 << 20));
+    let mut retentions = [(); 2].map(|()| log.retain(1 << 20, BTreeSet::new()));
     log.keep(host(1), id(1), batch(&[1])).await.unwrap();
     log.forget(id(1), false).await.unwrap();
     for retention in &mut retentions {
@@ -140,7 +141,7 @@ async fn each_of_two_retentions_has_its_batches_and_its_pause() {
 #[tokio::test(start_paused = true)]
 async fn batches_beyond_the_limit_of_a_retention_are_reported() {
     let log = log(&MemoryDisk::new());
-    let mut retention = log.retain(2 * (HEAD_BYTES + batch(&[1]).len()));
+    let mut retention = log.retain(2 * (HEAD_BYTES + batch(&[1]).len()), BTreeSet::new());
     for number in 1..=3 {
         log.keep(host(1), id(number), batch(&[1])).await.unwrap();
         log.forget(id(number), false).await.unwrap();
@@ -155,7 +156,7 @@ async fn after_a_cut_no_batch_is_acknowledged_until_the_pause_ends() {
     const SECOND: Duration = Duration::from_secs(1);
     let log = log(&MemoryDisk::new());
     for (ending, seconds) in [("resume", 1), ("drop", 1), ("deadline", 3)] {
-        let mut retention = log.retain(1 << 20);
+        let mut retention = log.retain(1 << 20, BTreeSet::new());
         let begun = SystemClock.now();
         retention.cut(begun + 3 * SECOND);
         let mut keep = std::pin::pin!(log.keep(host(1), id(1), batch(&[1])));
@@ -168,6 +169,64 @@ async fn after_a_cut_no_batch_is_acknowledged_until_the_pause_ends() {
         keep.await.unwrap();
         assert_eq!((SystemClock.now() - begun).as_secs(), seconds, "{ending}");
     }
+}
+
+fn retain_app(log: &BatchLog) -> Retention {
+    log.retain(1 << 20, BTreeSet::from(["app".to_owned()]))
+}
+
+fn row_list(key: &'static str) -> Bytes {
+    RowList::from_iter([(key, "row")]).into_body()
+}
+
+#[tokio::test(start_paused = true)]
+async fn conditional_writes_are_retained_as_batches_of_this_store_only_in_the_named_keyspaces() {
+    let log = log(&MemoryDisk::new());
+    let mut plain = log.retain(1 << 20, BTreeSet::new());
+    assert!(!log.retains_conditional("app"));
+    let mut retention = retain_app(&log);
+    assert!(log.retains_conditional("app") && !log.retains_conditional("other"));
+    let begun = SystemClock.now();
+    plain.cut(begun + Duration::from_secs(9));
+    log.retain_conditional("app", id(1), &[row_list("a"), Bytes::new(), row_list("b")]).await;
+    log.retain_conditional("app", id(2), &[Bytes::new()]).await;
+    log.retain_conditional("other", id(3), &[row_list("c")]).await;
+    assert_eq!(SystemClock.now(), begun, "the pause of another retention does not apply");
+    plain.cut(begun);
+    assert!(plain.into_records().unwrap().records.is_empty() && log.is_empty());
+    retention.cut(begun);
+    let cut = retention.into_records().unwrap();
+    assert_eq!((ids_in(&cut), cut.has_gaps), (vec![id(1)], false));
+    let record = BatchRecord::decode(&cut.records[0].0, &cut.records[0].1).unwrap();
+    assert_eq!(record.store, StoreId(1));
+    assert!(record.batch.keys().cloned().eq(["a", "b"].map(Bytes::from)));
+    assert!(!log.retains_conditional("app"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_conditional_write_waits_after_a_cut_and_is_in_a_repeated_cut() {
+    const SECOND: Duration = Duration::from_secs(1);
+    let log = log(&MemoryDisk::new());
+    let rows = [row_list("a")];
+    for repeats in [false, true] {
+        let mut retention = retain_app(&log);
+        retention.cut(SystemClock.now() + 9 * SECOND);
+        let mut write = std::pin::pin!(log.retain_conditional("app", id(1), &rows));
+        assert!(timeout(SECOND, &mut write).await.is_err());
+        if repeats {
+            retention.cut(SystemClock.now() + 9 * SECOND);
+        }
+        assert_eq!(retention.into_records().unwrap().records.len(), usize::from(repeats));
+        timeout(SECOND, write).await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn a_malformed_conditional_write_is_a_gap() {
+    let log = log(&MemoryDisk::new());
+    let retention = retain_app(&log);
+    log.retain_conditional("app", id(1), &[row_list("a").slice(..3)]).await;
+    assert!(retention.into_records().unwrap().has_gaps);
 }
 
 #[tokio::test]

@@ -4,7 +4,8 @@
 //! backup. Values with the same key would conflict, and most reads show only one of them.
 //!
 //! Invariant: without `--merge`, rows go only into a table that is empty, that the backup was taken
-//! from, or that was empty when an unfinished restore of the same data began to fill it.
+//! from, or that was empty when an unfinished restore of the same data began to fill it. Restored
+//! rows ignore locks, so a table with `conditional_only` must be or have been empty in any case.
 
 use api::{RestoreTarget, RestoreTargets};
 
@@ -42,6 +43,10 @@ impl RestoreArgs {
         if self.until.is_some() && targets.tables.iter().any(|to| to.lives_on) {
             let why = "--until cannot set a table back in place: name another table with --into";
             return Err(RestoreError::Usage(why.to_owned()));
+        }
+        let mut filled = with_other_rows(targets, noted);
+        if let Some(to) = filled.find(|to| targets.conditional_only.contains(&to.table)) {
+            return Err(RestoreError::ConditionalOnly { table: to.into.clone() });
         }
         let mut names: Vec<_> = contested(targets, noted).map(|to| to.into.as_str()).collect();
         if self.merge || names.is_empty() {
@@ -82,12 +87,24 @@ fn contested<'a>(
     targets: &'a RestoreTargets,
     noted: Option<&'a Progress>,
 ) -> impl Iterator<Item = &'a RestoreTarget> {
+    with_other_rows(targets, noted).filter(move |to| !to.lives_on || is_shared(targets, to))
+}
+
+/// Returns the targets in which restored rows would meet rows that this restore has not sent there.
+fn with_other_rows<'a>(
+    targets: &'a RestoreTargets,
+    noted: Option<&'a Progress>,
+) -> impl Iterator<Item = &'a RestoreTarget> {
     let noted = noted.filter(|noted| noted.cluster == targets.cluster_id);
     targets.tables.iter().filter(move |to| {
-        let is_shared = targets.tables.iter().filter(|other| other.table == to.table).count() > 1;
         let is_begun = noted.is_some_and(|noted| noted.has_begun(to));
-        is_shared || (targets.occupied.contains(&to.table) && !to.lives_on && !is_begun)
+        is_shared(targets, to) || (targets.occupied.contains(&to.table) && !is_begun)
     })
+}
+
+/// Whether several tables of the backup have this target.
+fn is_shared(targets: &RestoreTargets, to: &RestoreTarget) -> bool {
+    targets.tables.iter().filter(|other| other.table == to.table).count() > 1
 }
 
 #[cfg(test)]
@@ -111,6 +128,22 @@ mod tests {
         assert_eq!(count(&[original], &[1], None), 0);
         assert_eq!(count(&[target("a")], &[1], None), 1);
         assert_eq!(count(&[target("a"), target("b")], &[], None), 2, "both have one target");
+    }
+
+    #[test]
+    fn the_original_table_has_other_rows_unless_this_restore_has_filled_it() {
+        let original = RestoreTarget { lives_on: true, ..target("a") };
+        let mut noted = Progress::default();
+        noted.begin(&original);
+        let targets = RestoreTargets {
+            tables: vec![original],
+            occupied: vec![1],
+            ..RestoreTargets::default()
+        };
+        assert_eq!(
+            [None, Some(&noted)].map(|noted| with_other_rows(&targets, noted).count()),
+            [1, 0]
+        );
     }
 
     #[test]

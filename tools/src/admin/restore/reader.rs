@@ -69,6 +69,11 @@ pub trait StoredRows {
         self.name()
     }
 
+    /// Whether a keyspace has run transactions, and the parts do not come from one complete backup.
+    fn may_split_transactions(&self, _keyspace: &str) -> bool {
+        false
+    }
+
     /// When it was taken, in microseconds since the Unix epoch.
     fn taken_us(&self) -> i64;
 

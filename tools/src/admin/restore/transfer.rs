@@ -35,6 +35,7 @@ impl RestoreArgs {
     ) -> Result<String, RestoreError> {
         let (keyspaces, stored) = (backup.keyspaces(), backup.tables());
         let selection = self.selection.resolve(&keyspaces, &stored);
+        self.check_cut(backup, &selection)?;
         let roles = self.read_roles(backup)?;
         if self.dry_run {
             let counts = check(backup, &selection, true)?;
@@ -53,9 +54,7 @@ impl RestoreArgs {
         let until = self.until.map(|until_us| format!(" until {until_us}"));
         let origin = backup.origin() + &until.unwrap_or_default();
         let noted = Progress::read(&path).filter(|noted| noted.origin == origin);
-        if !self.merge {
-            self.check_targets(backup, &selection, noted.as_ref())?;
-        }
+        self.check_targets(backup, &selection, noted.as_ref())?;
         // A resumed restore has already verified the backup. The nodes verify dropped rows.
         let resumed = noted.as_ref().filter(|noted| noted.backup == backup.name());
         let is_checked = resumed.map_or(Ok(false), |noted| noted.can_continue(&self.admin))?;
@@ -69,6 +68,7 @@ impl RestoreArgs {
         targets.tables.sort_by_cached_key(place);
         warn(&targets.warnings);
         self.warn_of_roles(backup, &targets);
+        self.note_split_transactions(&stored, &selection, &targets);
         let mut progress = Progress {
             backup: backup.name(),
             origin,

@@ -5,7 +5,7 @@
 //! | repair | deliver hints, batches and proposals; repair | a replica may have missed a deletion |
 //! | rows | see `rows` | an unclean row could be copied later |
 //! | repair again | the same; trim the journal | those copies are logged and indexed |
-//! | logs | dropped tables, indexes, change logs, statements | |
+//! | logs | decisions, dropped tables, indexes, change logs, statements | |
 //! | rewrite | see [`crate::upkeep::rewrite`] | |
 //!
 //! Every step can be repeated. Each waits only for what existed when it began, or for one quiet
@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
-use schema::{KeyRange, Snapshot, Table, TableEpoch, TableId};
+use schema::{DecisionGroups, KeyRange, Snapshot, Table, TableEpoch, TableId};
 use tokio::time::{sleep, sleep_until};
 
 use super::Eraser;
@@ -98,7 +98,7 @@ impl Eraser {
     }
 
     /// Waits until the logged batches and the proposals that are stored now are gone. They have
-    /// values, and may have deletions that no row has yet.
+    /// values, and may have deletions that no row has yet. Locks and decisions are proposals too.
     async fn wait_for_unfinished_writes(&self) -> Result<()> {
         let batch_log = self.parts.node.replica.batch_log();
         let batches = batch_log.pending();
@@ -107,6 +107,16 @@ impl Eraser {
         self.until_not("a logged batch is unfinished", has_batches).await;
         let has_proposals = || Ok(!self.proposals()?.is_disjoint(&proposals));
         self.until_not("a conditional statement is unfinished", has_proposals).await;
+        Ok(())
+    }
+
+    /// Waits until the decisions that are stored now are gone. A transaction that had locked a row
+    /// before it was cleaned may have been decided after this node's last repair began.
+    async fn wait_for_decisions(&self) -> Result<()> {
+        let mut decisions = self.proposals()?;
+        decisions.retain(|(group, ..)| group.table_epoch().table == DecisionGroups::TABLE.0);
+        let has_decisions = || Ok(!self.proposals()?.is_disjoint(&decisions));
+        self.until_not("a transaction is unfinished", has_decisions).await;
         Ok(())
     }
 
@@ -161,6 +171,7 @@ impl Eraser {
 
     async fn clean_logs(&self, order: &EraseOrder) -> Result<()> {
         let JobContext { replica, clock, faults, .. } = &self.parts.node;
+        self.wait_for_decisions().await?;
         let cut_at = clock.now() + CONSUMER_TIME;
         let mut cuts = self.cuts(order)?;
         plant!(faults, TrimBeforeVisits, cuts.clear());
