@@ -139,6 +139,9 @@ impl Copier<'_> {
             let mode = if table.mode == ConflictMode::Merge { "merge" } else { "last-write-wins" };
             return Err(CopyError::NoSiblings { table: table.shown(), mode });
         }
+        if copy.way == Direction::From {
+            table.allow_plain_writes(self.session, retries).await?;
+        }
         match copy.way {
             Direction::To => Ok(export::export(self.session, copy, &table).await?.to_string()),
             Direction::From if table.counters.is_empty() && copy.options.adds => {

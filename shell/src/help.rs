@@ -202,10 +202,16 @@ pub(crate) const STATEMENTS: &[Topic] = &[
     ),
     topic(
         &["BATCH", "BEGIN", "APPLY"],
-        "BEGIN [UNLOGGED|COUNTER] BATCH insert; update; delete; … APPLY BATCH;",
+        "BEGIN [UNLOGGED|COUNTER] BATCH insert; update; delete; check; … APPLY BATCH;",
         "sends several writes at once; unless the batch is UNLOGGED or COUNTER, either all of \
          them are applied or none, and it cannot have increments; a batch returns no contexts, so \
          the shell forgets those of the rows that it writes; for IF, see HELP CONDITIONS",
+    ),
+    topic(
+        &["CHECK"],
+        "CHECK table WHERE primary key IF conditions | IF EXISTS | IF NOT EXISTS;",
+        "tests a row without writing it; a batch with a CHECK is applied only if the test holds; \
+         see HELP CONDITIONS",
     ),
     topic(
         &["CREATE INDEX", "CREATE CUSTOM INDEX"],

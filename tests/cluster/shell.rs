@@ -12,6 +12,7 @@ mod operators;
 mod playground;
 mod results;
 mod scripts;
+mod transactions;
 mod transcripts;
 mod tunnels;
 mod tutorial;

@@ -84,7 +84,8 @@ fn send(client: &mut Client, generator: &mut Generator, text: &str) -> Result<Op
     if text.len() > REQUEST_BYTES_MAX {
         return Ok(None);
     }
-    let is_write = ["INSERT", "UPDATE", "DELETE"].iter().any(|verb| text.starts_with(verb));
+    let is_write =
+        ["INSERT", "UPDATE", "DELETE", "CHECK"].iter().any(|verb| text.starts_with(verb));
     let values = generator.values(text);
     if generator.one_in(20) {
         return client.prepare(text).map(Some);

@@ -229,11 +229,11 @@ DELETE FROM pupils WHERE id = 4;
 DELETE FROM pupils;
 --! 2000 TRUNCATE
 BEGIN;
---! 2000 there are no transactions
+--! 2000 a transaction is one request
 START TRANSACTION;
---! 2000 there are no transactions
+--! 2000 a transaction is one request
 ROLLBACK;
---! 2000 there are no transactions
+--! 2000 a transaction is one request
 TRUNCATE TABLE marks;
 DROP TABLE IF EXISTS marks;
 DROP DATABASE school;

@@ -239,6 +239,9 @@ impl Import<'_> {
         // Earlier writes of a killed import or of the application may still be in flight.
         let (began_us, settled) = (wall_us(), now() + SETTLE_TIME);
         plan.warnings().iter().for_each(|line| warn(line));
+        if !self.args.schema_only {
+            plan.allow_plain_writes()?;
+        }
         let tables = if self.args.schema_only { &[] } else { &plan.tables[..] };
         let filled = self.confirm_filled(tables).await?;
         plan.apply(self.target.session).await?;
@@ -260,7 +263,7 @@ impl Import<'_> {
                 }
             }
         }
-        plan.create_views(self.target.session).await?;
+        plan.finish(self.target.session).await?;
         state.finish()?;
         total.check()?;
         if differences > 0 { Err(ImportError::Differences { differences }) } else { Ok(()) }

@@ -14,6 +14,7 @@ use sql::{BatchKind, BatchStatement};
 use super::bind::{BoundValues, Markers};
 use super::catalog::PrepareContext;
 use super::changes::ChangesOp;
+use super::check;
 use super::conditional_bind::ConditionalBinder;
 use super::context::BindContext;
 use super::delete::DeletePlan;
@@ -59,6 +60,9 @@ impl BatchPlan {
                 }
                 BatchStatement::Delete(delete) => {
                     Modification::Delete(DeletePlan::new(delete, session, markers)?)
+                }
+                BatchStatement::Check(check) => {
+                    Modification::Check(check::target(check, session, markers)?)
                 }
             })
         });
@@ -164,9 +168,11 @@ pub(super) fn together<'a>(
             calls.advance_past(earlier);
         }
         let request = statement_of(request, number);
-        match &mut binder {
-            Some(binder) => binder.add(statement, values, &request)?,
-            None => statement.change(values, &request, &mut changes)?,
+        if let Some(binder) = &mut binder {
+            binder.add(statement, values, &request)?;
+        } else {
+            target.allow_plain_write()?;
+            statement.change(values, &request, &mut changes)?;
         }
         earlier = values.calls().or(earlier);
     }

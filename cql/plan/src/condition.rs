@@ -74,7 +74,7 @@ impl ConditionPlan {
         Ok(Some(Self::NotExists))
     }
 
-    /// Plans the IF clause of an UPDATE or DELETE that has these other clauses.
+    /// Plans the IF clause of an UPDATE, a DELETE or a CHECK that has these other clauses.
     pub(super) fn new(
         condition: Option<&Condition>,
         (using, returning): (&Using, &[Selection]),
@@ -83,7 +83,11 @@ impl ConditionPlan {
     ) -> Result<Option<Self>, PlanError> {
         let Some(condition) = condition else { return Ok(None) };
         check_clauses(table, using, returning)?;
-        let Condition::All(relations) = condition else { return Ok(Some(Self::Exists)) };
+        let relations = match condition {
+            Condition::Exists => return Ok(Some(Self::Exists)),
+            Condition::NotExists => return Ok(Some(Self::NotExists)),
+            Condition::All(relations) => relations,
+        };
         let each = relations.iter().map(|relation| ColumnCondition::new(table, relation, markers));
         let mut columns = each.collect::<Result<Vec<_>, _>>()?;
         columns.sort_by_key(|condition| condition.is_static);

@@ -65,6 +65,35 @@ impl ConditionalBinder {
         values: &BoundValues<'_>,
         request: &BindContext<'_>,
     ) -> Result<(), PlanError> {
+        let binder = self.add_conditions(statement, values)?;
+        statement.change(values, request, &mut binder.changes)?;
+        if self.partitions.len() > 1 {
+            let all = self.partitions.iter().map(|binder| &binder.changes);
+            ChangesOp::check_together(all, TRANSACTION_BYTES_MAX)?;
+        }
+        Ok(())
+    }
+
+    /// Plans a statement outside a batch. Its changes are bound before its key and its condition.
+    /// That order decides the result of each `uuid()`, on which all nodes must agree.
+    pub(super) fn bind_alone(
+        statement: &Modification,
+        values: &BoundValues<'_>,
+        request: &BindContext<'_>,
+        mut changes: ChangesOp,
+    ) -> Result<Plan, PlanError> {
+        statement.change(values, &Self::context(request), &mut changes)?;
+        let mut binder = Self::new(ChangesOp::new(changes.level(), request));
+        binder.add_conditions(statement, values)?.changes = changes;
+        binder.finish(request)
+    }
+
+    /// Adds the conditions of a statement, and returns its partition.
+    fn add_conditions(
+        &mut self,
+        statement: &Modification,
+        values: &BoundValues<'_>,
+    ) -> Result<&mut PartitionBinder, PlanError> {
         let target = statement.target();
         if target.using.has_timestamp() {
             return Err(ConditionError::BatchTimestamp.into());
@@ -86,12 +115,7 @@ impl ConditionalBinder {
             }
         }
         binder.bound_bytes = binder.bound_bytes.max(values.spent());
-        statement.change(values, request, &mut binder.changes)?;
-        if self.partitions.len() > 1 {
-            let all = self.partitions.iter().map(|binder| &binder.changes);
-            ChangesOp::check_together(all, TRANSACTION_BYTES_MAX)?;
-        }
-        Ok(())
+        Ok(binder)
     }
 
     /// Returns the plan that makes the changes if the conditions hold.

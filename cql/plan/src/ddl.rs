@@ -140,6 +140,7 @@ impl Definition {
         }
         view::check_filter(&plan.change, request)?;
         options::check_sloppy_reads(&plan.change, request.snapshot)?;
+        options::check_conditional_only(&plan.change, request.snapshot)?;
         plan.warnings.extend(replication::too_few_nodes(&plan.change, &request.snapshot.value));
         plan.warnings.extend(replication::lowered_factors(&plan.change, &request.snapshot.value));
         let mut warnings = Warnings::default();

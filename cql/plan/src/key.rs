@@ -204,7 +204,11 @@ impl KeyPlan {
 
     /// Rejects an IN that may have several values, in a conditional statement or batch.
     pub(super) fn refuse_in(&self, verb: Verb) -> Result<(), ConditionError> {
-        let statements = if verb == Verb::Delete { "deletions" } else { "updates" };
+        let statements = match verb {
+            Verb::Delete => "deletions",
+            Verb::Check => "checks",
+            Verb::Select | Verb::Insert | Verb::Update => "updates",
+        };
         if self.has_partitions() {
             return Err(ConditionError::In { key: "partition key", statements });
         }

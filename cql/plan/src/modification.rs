@@ -1,4 +1,4 @@
-//! The common interface of INSERT, UPDATE and DELETE.
+//! The common interface of INSERT, UPDATE, DELETE and CHECK.
 
 use schema::access::Permission;
 use types::Consistency;
@@ -15,12 +15,13 @@ use super::update::UpdatePlan;
 use super::using::Verb;
 use super::write::WriteTarget;
 
-/// A statement that changes rows.
+/// A statement that can be a part of a batch. All but CHECK change rows.
 #[derive(Debug, Clone)]
 pub(super) enum Modification {
     Insert(InsertPlan),
     Update(UpdatePlan),
     Delete(DeletePlan),
+    Check(WriteTarget),
 }
 
 impl Modification {
@@ -30,16 +31,13 @@ impl Modification {
             Self::Insert(insert) => &insert.target,
             Self::Update(update) => &update.target,
             Self::Delete(delete) => &delete.target,
+            Self::Check(target) => target,
         }
     }
 
     /// The kind of statement.
     pub(super) fn verb(&self) -> Verb {
-        match self {
-            Self::Insert(_) => Verb::Insert,
-            Self::Update(_) => Verb::Update,
-            Self::Delete(_) => Verb::Delete,
-        }
+        self.target().verb
     }
 
     /// Whether the statement names a static column to write, even if its value is left unset.
@@ -48,6 +46,7 @@ impl Modification {
             Self::Insert(insert) => Some(&insert.columns),
             Self::Update(update) => Some(&update.assignments),
             Self::Delete(delete) => delete.columns.as_ref(),
+            Self::Check(_) => None,
         };
         columns.is_some_and(|columns| !columns.shared.is_empty())
     }
@@ -73,6 +72,7 @@ impl Modification {
             Self::Insert(insert) => insert.change(values, request, changes),
             Self::Update(update) => update.change(values, request, changes),
             Self::Delete(delete) => delete.change(values, request, changes),
+            Self::Check(_) => Ok(()),
         }
     }
 
@@ -86,10 +86,9 @@ impl Modification {
         let level = target.using.write_level(request.consistency)?;
         let mut changes = ChangesOp::new(level, request);
         if target.is_conditional() {
-            let mut binder = ConditionalBinder::new(changes);
-            binder.add(self, values, &ConditionalBinder::context(request))?;
-            return binder.finish(request);
+            return ConditionalBinder::bind_alone(self, values, request, changes);
         }
+        target.allow_plain_write()?;
         self.change(values, request, &mut changes)?;
         if changes.is_empty() {
             return target.bind_nothing(values, request);

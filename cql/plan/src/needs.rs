@@ -11,6 +11,7 @@ use std::collections::BTreeSet;
 use schema::Table;
 use schema::access::{AccessError, Permission, Resource, Rights};
 
+use super::using::Verb;
 use super::write::WriteTarget;
 
 /// Permissions that must all be held.
@@ -61,12 +62,12 @@ impl Needs {
     }
 
     /// The needs of one write, or of all writes of a batch. RETURNING and IF reveal the row, so
-    /// they need SELECT too.
+    /// they need SELECT too. A CHECK needs nothing else.
     pub(super) fn of_writes<'a>(targets: impl IntoIterator<Item = &'a WriteTarget>) -> Self {
         let mut distinct = BTreeSet::new();
         for target in targets {
             let table = (&target.table.keyspace, &target.table.name);
-            distinct.insert((table, false));
+            distinct.insert((table, target.verb == Verb::Check));
             distinct.insert((table, target.returns() || target.is_conditional()));
         }
         Self::of(distinct.into_iter().map(|((keyspace, table), reads)| {

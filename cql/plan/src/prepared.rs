@@ -12,6 +12,7 @@ use super::batch::BatchPlan;
 use super::bind::{BoundValues, Markers};
 use super::catalog::{PrepareContext, Source};
 use super::change_stream::ChangeSelect;
+use super::check;
 use super::context::BindContext;
 use super::ddl::Definition;
 use super::delete::DeletePlan;
@@ -132,6 +133,9 @@ impl Kind {
             }
             Statement::Delete(delete) => {
                 Self::modify(Modification::Delete(DeletePlan::new(delete, session, markers)?))
+            }
+            Statement::Check(check) => {
+                Self::modify(Modification::Check(check::target(check, session, markers)?))
             }
             Statement::Batch(batch) => {
                 Self::Batch(Box::new(BatchPlan::new(batch, session, markers)?))
@@ -345,7 +349,7 @@ impl Prepared {
         }
     }
 
-    /// Like [`Self::bind`], for use in a BATCH. Fails unless this is an INSERT, UPDATE or DELETE.
+    /// Like [`Self::bind`], for use in a BATCH. Fails unless this is a write or a CHECK.
     pub(super) fn modification<'a>(
         &'a self,
         values: &'a wire::Values,

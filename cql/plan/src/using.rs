@@ -28,6 +28,8 @@ pub(super) enum Verb {
     Update,
     /// Deletes rows or columns.
     Delete,
+    /// Tests a row.
+    Check,
 }
 
 impl Verb {
@@ -38,6 +40,7 @@ impl Verb {
             Self::Insert => "INSERT",
             Self::Update => "UPDATE",
             Self::Delete => "DELETE",
+            Self::Check => "CHECK",
         }
     }
 

@@ -8,7 +8,7 @@ use repair::cells::WriteStamp;
 use repair::version::{CausalContext, Change, Guard, Write};
 use schema::{Conflict, RowKey, Table};
 use smallvec::{SmallVec, smallvec};
-use sql::Selection;
+use sql::{Name, Selection};
 
 use self::guard::ValueGuard;
 use super::answer::ResultFormat;
@@ -18,7 +18,7 @@ use super::cells::{CellStamp, CellWrites};
 use super::changes::ChangesOp;
 use super::condition::ConditionPlan;
 use super::context::BindContext;
-use super::error::PlanError;
+use super::error::{ConditionError, PlanError};
 use super::key::KeyPlan;
 use super::plan::{Plan, ReadRowPlan};
 use super::project::Projection;
@@ -86,6 +86,16 @@ impl WriteTarget {
     /// Whether the statement has an IF clause.
     pub(super) fn is_conditional(&self) -> bool {
         self.condition.is_some()
+    }
+
+    /// Fails if the table takes only conditional writes. This is checked when the statement is
+    /// bound, because a prepared statement without IF can be a part of a conditional batch.
+    pub(super) fn allow_plain_write(&self) -> Result<(), ConditionError> {
+        if !self.table.is_conditional_only() {
+            return Ok(());
+        }
+        let table = format!("{}.{}", Name::new(&self.table.keyspace), Name::new(&self.table.name));
+        Err(ConditionError::PlainWrite { table })
     }
 
     /// The result columns. Empty without RETURNING.

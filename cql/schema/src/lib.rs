@@ -87,8 +87,8 @@ pub use snapshot::{Copies, EpochState, KeyspaceEntry, PeerMetadata, Snapshot};
 pub use speculative::{InvalidSpeculativeRetry, Percentile, SpeculativeRetry};
 pub use stored::{DecodeError, FORMAT};
 pub use tables::{
-    COLUMN_IDS_MAX, COLUMNS_MAX, COMPACT_STORAGE, Column, ColumnId, ColumnKind, Conflict, Keyspace,
-    SLOPPY_READS, Schema, Table, TableId, TableSpec,
+    COLUMN_IDS_MAX, COLUMNS_MAX, COMPACT_STORAGE, CONDITIONAL_ONLY, Column, ColumnId, ColumnKind,
+    Conflict, Keyspace, SLOPPY_READS, Schema, Table, TableId, TableSpec,
 };
 pub use user_types::{TYPES_MAX, TypeAlteration};
 pub use value::{ClusterMetadata, Member, Secret, Secrets};

@@ -43,6 +43,9 @@ pub struct ColumnId(pub u32);
 /// The name of an option in [`Table::options`].
 pub const SLOPPY_READS: &str = "sloppy_reads";
 
+/// The name of an option in [`Table::options`].
+pub const CONDITIONAL_ONLY: &str = "conditional_only";
+
 /// The key in [`Table::options`] that marks a table WITH COMPACT STORAGE. It is not a CQL option.
 pub const COMPACT_STORAGE: &str = "compact storage";
 
@@ -171,7 +174,8 @@ pub struct Table {
     pub next_column: u32,
     /// The TTL in seconds of values written without one; 0 means no expiry.
     pub default_ttl: u32,
-    /// Cassandra's other table options and [`SLOPPY_READS`], with each value as CQL text.
+    /// Cassandra's other table options, [`SLOPPY_READS`] and [`CONDITIONAL_ONLY`], with each value
+    /// as CQL text.
     pub options: BTreeMap<String, String>,
     /// The secondary indexes, sorted by name.
     pub indexes: Vec<Index>,
@@ -205,6 +209,11 @@ impl Table {
     /// Whether a stand-in counts for a read even if it lacks the row.
     pub fn has_sloppy_reads(&self) -> bool {
         self.sloppy_quorum && self.options.get(SLOPPY_READS).is_some_and(|value| value == "true")
+    }
+
+    /// Whether the table refuses writes outside conditional statements and batches.
+    pub fn is_conditional_only(&self) -> bool {
+        self.options.get(CONDITIONAL_ONLY).is_some_and(|value| value == "true")
     }
 
     /// Whether the table has COMPACT STORAGE.

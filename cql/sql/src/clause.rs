@@ -307,11 +307,13 @@ pub enum InList {
     Terms(Vec<Term>),
 }
 
-/// The IF clause of an UPDATE or DELETE.
+/// The IF clause of an UPDATE, a DELETE or a CHECK.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum Condition {
     /// `IF EXISTS`.
     Exists,
+    /// `IF NOT EXISTS`, which only a CHECK can have.
+    NotExists,
     /// `IF a = 1 AND …`.
     All(Vec<Relation>),
 }

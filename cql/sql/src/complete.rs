@@ -224,7 +224,10 @@ fn table_of(statement: &[Token<'_>]) -> Option<(Option<String>, String)> {
     let is_before_table = |token: &Token<'_>| {
         ["FROM", "INTO", "UPDATE", "TABLE", "ON"].iter().any(|keyword| token.is(keyword))
     };
-    let place = statement.iter().position(is_before_table)?;
+    // CHECK is not reserved, so it counts only where a statement begins.
+    let start = statement.iter().position(|token| token.is("BATCH")).map_or(0, |at| at + 1);
+    let check = statement.get(start).filter(|token| token.is("CHECK")).map(|_| start);
+    let place = check.or_else(|| statement.iter().position(is_before_table))?;
     let named = &statement[place + 1..];
     let first = named.first()?.name()?;
     match (named.get(1), named.get(2)) {

@@ -34,8 +34,8 @@ const HINTS: &[(&str, &str)] = &[
         "<start> ^ START | <start> BEGIN ^ <end> | BEGIN ^ TRANSACTION | BEGIN ^ WORK | \
          <start> ^ COMMIT | <start> ^ ROLLBACK | <start> ^ SAVEPOINT | <start> ^ END | \
          ^ FOR UPDATE",
-        "there are no transactions, and each statement takes effect at once: group writes with \
-         BEGIN BATCH … APPLY BATCH, or test a row with IF",
+        "a transaction is one request, and nothing stays open after it: put its writes into BEGIN \
+         BATCH … APPLY BATCH, and test its rows there with IF or CHECK",
     ),
     ("<start> ^ EXPLAIN", "in the shell, TRACING ON shows how the next statements are executed"),
     (

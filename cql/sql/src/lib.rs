@@ -2,8 +2,8 @@
 //!
 //! [`parse`] turns one CQL statement into a [`Statement`], and `Display` turns the tree back into
 //! text. The grammar includes Starling's extensions `USING CONTEXT`, `USING CONSISTENCY`,
-//! `USING CHANGES AFTER` and `RETURNING`. Cassandra statements that Starling lacks are recognized
-//! by their first words ([`Statement::Unsupported`]), so that the server can reject them by name.
+//! `USING CHANGES AFTER`, `RETURNING` and `CHECK`. Cassandra statements that Starling lacks are
+//! recognized by their first words ([`Statement::Unsupported`]), to be rejected by name.
 //! SQL spellings such as `BETWEEN` become the tree of their CQL form. Other SQL gets a [`hint()`].
 //!
 //! For the shell, [`split`] divides a script into statements, [`complete`] provides tab completion,
@@ -66,9 +66,9 @@ pub use scan::{Piece, PieceKind, Pieces, pieces};
 pub use shape::{BatchShape, Shape};
 pub use split::{Fragment, LineScanner, Open, Rest, Split, split, split_at_most};
 pub use statement::{
-    AlterKeyspace, AlterTable, Alteration, Batch, BatchKind, BatchStatement, ColumnDefinition,
-    CreateKeyspace, CreateTable, Delete, DropKeyspace, DropTable, Insert, Missing, PrimaryKey,
-    Properties, Property, Select, Statement, Update,
+    AlterKeyspace, AlterTable, Alteration, Batch, BatchKind, BatchStatement, Check,
+    ColumnDefinition, CreateKeyspace, CreateTable, Delete, DropKeyspace, DropTable, Insert,
+    Missing, PrimaryKey, Properties, Property, Select, Statement, Update,
 };
 pub use term::{
     Literal, Marker, Name, Operator, Qualified, Term, TermKind, TypeName, with_cql_types,

@@ -3,9 +3,9 @@
 //! The response to PREPARE uses them to report the number and names of the statement's values.
 
 use crate::{
-    Alteration, Assignment, Attribute, Batch, BatchStatement, Change, Condition, Delete, InList,
-    Insert, Marker, OrderBy, Relation, Select, Selection, Selector, Statement, Subject, Target,
-    Term, TermKind, Test, Update, Using,
+    Alteration, Assignment, Attribute, Batch, BatchStatement, Change, Check, Condition, Delete,
+    InList, Insert, Marker, OrderBy, Relation, Select, Selection, Selector, Statement, Subject,
+    Target, Term, TermKind, Test, Update, Using,
 };
 
 impl Statement {
@@ -17,6 +17,7 @@ impl Statement {
             Self::Insert(insert) => found.in_insert(insert),
             Self::Update(update) => found.in_update(update),
             Self::Delete(delete) => found.in_delete(delete),
+            Self::Check(check) => found.in_check(check),
             Self::Batch(batch) => found.in_batch(batch),
             Self::AlterTable(alter) => {
                 if let Alteration::Drop { timestamp, .. } = &alter.alteration {
@@ -98,6 +99,11 @@ impl<'a> MarkerCollector<'a> {
         self.in_selections(&delete.returning);
     }
 
+    fn in_check(&mut self, check: &'a Check) {
+        self.in_relations(&check.relations);
+        self.in_condition(Some(&check.condition));
+    }
+
     fn in_batch(&mut self, batch: &'a Batch) {
         self.in_using(&batch.using);
         for statement in &batch.statements {
@@ -105,6 +111,7 @@ impl<'a> MarkerCollector<'a> {
                 BatchStatement::Insert(insert) => self.in_insert(insert),
                 BatchStatement::Update(update) => self.in_update(update),
                 BatchStatement::Delete(delete) => self.in_delete(delete),
+                BatchStatement::Check(check) => self.in_check(check),
             }
         }
         if batch.is_one_insert {

@@ -162,6 +162,9 @@ impl Parser {
         if self.takes_word("DELETE") {
             return self.delete().map(Statement::Delete);
         }
+        if self.takes_word("CHECK") {
+            return self.check().map(Statement::Check);
+        }
         if self.takes_word("USE") {
             return self.name("a keyspace").map(Statement::Use);
         }

@@ -13,9 +13,10 @@ use std::fmt::{self, Display, Formatter};
 use types::Order;
 
 use crate::{
-    Assignment, Attribute, Batch, BatchKind, BatchStatement, Change, Comparison, Condition, Delete,
-    InList, Insert, Literal, Marker, Missing, Name, Operator, OrderBy, Qualified, Relation, Select,
-    Selection, Selector, Statement, Subject, Target, Term, TermKind, Test, TypeName, Update, Using,
+    Assignment, Attribute, Batch, BatchKind, BatchStatement, Change, Check, Comparison, Condition,
+    Delete, InList, Insert, Literal, Marker, Missing, Name, Operator, OrderBy, Qualified, Relation,
+    Select, Selection, Selector, Statement, Subject, Target, Term, TermKind, Test, TypeName,
+    Update, Using,
 };
 use types::words::needs_quotes;
 
@@ -42,6 +43,7 @@ impl Display for Statement {
             Self::Insert(statement) => statement.fmt(f),
             Self::Update(statement) => statement.fmt(f),
             Self::Delete(statement) => statement.fmt(f),
+            Self::Check(statement) => statement.fmt(f),
             Self::Batch(statement) => statement.fmt(f),
             Self::Describe(statement) => statement.fmt(f),
             Self::Role(statement) => statement.fmt(f),
@@ -114,6 +116,14 @@ impl Display for Delete {
     }
 }
 
+impl Display for Check {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        write!(f, "CHECK {}", self.table)?;
+        write_where(f, &self.relations)?;
+        write_if(f, Some(&self.condition))
+    }
+}
+
 impl Display for BatchKind {
     /// The words that begin such a batch.
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
@@ -162,6 +172,7 @@ impl Display for BatchStatement {
             Self::Insert(insert) => insert.fmt(f),
             Self::Update(update) => update.fmt(f),
             Self::Delete(delete) => delete.fmt(f),
+            Self::Check(check) => check.fmt(f),
         }
     }
 }
@@ -174,6 +185,7 @@ fn write_if(f: &mut Formatter<'_>, condition: Option<&Condition>) -> fmt::Result
     match condition {
         None => Ok(()),
         Some(Condition::Exists) => f.write_str(" IF EXISTS"),
+        Some(Condition::NotExists) => f.write_str(" IF NOT EXISTS"),
         Some(Condition::All(relations)) => write!(f, " IF {}", Ands(relations)),
     }
 }

@@ -51,6 +51,7 @@ impl Shape {
             Statement::Insert(it) => id_of((1_u8, strip::insert(it, keyspace))),
             Statement::Update(it) => id_of((2_u8, strip::update(it, keyspace))),
             Statement::Delete(it) => id_of((3_u8, strip::delete(it, keyspace))),
+            Statement::Check(it) => id_of((4_u8, strip::check(it, keyspace))),
             Statement::Batch(batch) => {
                 let mut members = BatchShape::default();
                 for member in batch.statements.drain(..) {
@@ -58,6 +59,7 @@ impl Shape {
                         BatchStatement::Insert(it) => Statement::Insert(it),
                         BatchStatement::Update(it) => Statement::Update(it),
                         BatchStatement::Delete(it) => Statement::Delete(it),
+                        BatchStatement::Check(it) => Statement::Check(it),
                     };
                     members.add(&Arc::new(Self::of(member, keyspace)));
                 }
@@ -104,7 +106,7 @@ impl Shape {
         self.id
     }
 
-    /// Whether the statement is an INSERT, an UPDATE, a DELETE or a batch.
+    /// Whether the statement is an INSERT, an UPDATE, a DELETE, a CHECK or a batch.
     #[inline]
     pub fn is_write(&self) -> bool {
         self.is_write

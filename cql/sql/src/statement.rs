@@ -56,6 +56,8 @@ pub enum Statement {
     Update(Update),
     /// DELETE.
     Delete(Delete),
+    /// CHECK.
+    Check(Check),
     /// BEGIN BATCH … APPLY BATCH.
     Batch(Batch),
     /// An unsupported Cassandra statement, recognized only by its leading keywords.
@@ -337,6 +339,17 @@ pub struct Delete {
     pub returning: Vec<Selection>,
 }
 
+/// `CHECK t WHERE … IF …`, which tests a row without writing it.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub struct Check {
+    /// The table.
+    pub table: Qualified,
+    /// The relations after WHERE; not empty.
+    pub relations: Vec<Relation>,
+    /// The condition after IF.
+    pub condition: Condition,
+}
+
 /// `BEGIN … BATCH … APPLY BATCH`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Batch {
@@ -371,4 +384,6 @@ pub enum BatchStatement {
     Update(Update),
     /// DELETE.
     Delete(Delete),
+    /// CHECK.
+    Check(Check),
 }

@@ -31,7 +31,7 @@ pub enum Tone {
 }
 
 /// The non-reserved keywords, sorted.
-const KEYWORDS: [&str; 52] = [
+const KEYWORDS: [&str; 53] = [
     "access",
     "aggregate",
     "all",
@@ -39,6 +39,7 @@ const KEYWORDS: [&str; 52] = [
     "as",
     "backup",
     "cast",
+    "check",
     "clustering",
     "compact",
     "conflict",

@@ -42,3 +42,7 @@ pub use value::{Value, ValueError, validate};
 /// The first words of the error for an UPDATE without a causal context that would change a row of
 /// a siblings table. The drivers and the shell recognize it by them.
 pub const ROW_EXISTS: &str = "the row exists";
+
+/// The first words of the error for a plain write to a table with `conditional_only`. The shell
+/// recognizes it by them.
+pub const CONDITION_NEEDED: &str = "the table accepts only conditional writes";

@@ -240,10 +240,12 @@ fn is_qualified(statement: &Statement) -> bool {
         Statement::Insert(insert) => insert.table.keyspace.is_some(),
         Statement::Update(update) => update.table.keyspace.is_some(),
         Statement::Delete(delete) => delete.table.keyspace.is_some(),
+        Statement::Check(check) => check.table.keyspace.is_some(),
         Statement::Batch(batch) => batch.statements.iter().all(|statement| match statement {
             BatchStatement::Insert(insert) => insert.table.keyspace.is_some(),
             BatchStatement::Update(update) => update.table.keyspace.is_some(),
             BatchStatement::Delete(delete) => delete.table.keyspace.is_some(),
+            BatchStatement::Check(check) => check.table.keyspace.is_some(),
         }),
         _ => false,
     }

@@ -151,6 +151,7 @@ impl RewrittenWrite {
             BatchStatement::Delete(Delete { relations, targets, .. }) => {
                 (key_of_relations(relations, table)?, targets.iter().map(Target::column).collect())
             }
+            BatchStatement::Check(_) => return None,
         };
         let is_removal = columns.is_empty() && matches!(statement, BatchStatement::Delete(_));
         // No single context covers all rows of a partition.
@@ -165,7 +166,7 @@ impl RewrittenWrite {
         let static_row = Some(name(&key[..table.partition])).filter(|it| has_static && *it != row);
 
         let mut statement = statement.clone();
-        let (using, returning) = clauses(&mut statement);
+        let (using, returning) = clauses(&mut statement)?;
         let takes_context = using.context().is_none();
         let level = using.consistency();
         let is_shown = !returning.is_empty();
@@ -209,13 +210,16 @@ impl RewrittenWrite {
             BatchStatement::Delete(delete) => {
                 delete.targets.iter().all(|target| is_regular(target.column()) || is_whole(target))
             }
+            BatchStatement::Check(_) => false,
         }
     }
 
     /// Returns the same write without RETURNING, which needs the permission SELECT.
     pub(crate) fn without_returning(&self) -> Self {
         let mut plain = self.clone();
-        clauses(&mut plain.statement).1.clear();
+        if let Some((_, returning)) = clauses(&mut plain.statement) {
+            returning.clear();
+        }
         plain
     }
 
@@ -229,12 +233,13 @@ impl RewrittenWrite {
     }
 }
 
-/// The table that a statement of a batch writes.
+/// The table that a statement of a batch writes or tests.
 pub(crate) fn table_in_batch(statement: &BatchStatement) -> &Qualified {
     match statement {
         BatchStatement::Insert(insert) => &insert.table,
         BatchStatement::Update(update) => &update.table,
         BatchStatement::Delete(delete) => &delete.table,
+        BatchStatement::Check(check) => &check.table,
     }
 }
 
@@ -244,6 +249,7 @@ pub(crate) fn is_conditional(statement: &BatchStatement) -> bool {
         BatchStatement::Insert(insert) => insert.if_not_exists,
         BatchStatement::Update(update) => update.condition.is_some(),
         BatchStatement::Delete(delete) => delete.condition.is_some(),
+        BatchStatement::Check(_) => true,
     }
 }
 
@@ -259,14 +265,16 @@ pub(crate) fn may_outdate(statement: &BatchStatement, table: &SiblingsTable) -> 
             !insert.columns.iter().zip(&insert.values).any(is_new_key)
         }
         BatchStatement::Delete(delete) => !delete.targets.is_empty(),
+        BatchStatement::Check(_) => false,
         _ => true,
     }
 }
 
 /// Adds a context to a write.
 pub(crate) fn add_context(statement: &mut BatchStatement, context: &Bytes) {
-    let (using, _) = clauses(statement);
-    using.attributes.push(Attribute::Context(Literal::Blob(context.clone()).into()));
+    if let Some((using, _)) = clauses(statement) {
+        using.attributes.push(Attribute::Context(Literal::Blob(context.clone()).into()));
+    }
 }
 
 /// Adds `USING CONTEXT null` to an UPDATE or a DELETE of columns that has no context. Returns
@@ -302,13 +310,16 @@ fn asked() -> impl Iterator<Item = Selection> {
     APPENDED.into_iter().map(|function| Selector::call(function).into())
 }
 
-/// Returns the USING and RETURNING clauses of a write.
-pub(super) fn clauses(statement: &mut BatchStatement) -> (&mut sql::Using, &mut Vec<Selection>) {
-    match statement {
+/// Returns the USING and RETURNING clauses of a write. A CHECK has neither.
+pub(super) fn clauses(
+    statement: &mut BatchStatement,
+) -> Option<(&mut sql::Using, &mut Vec<Selection>)> {
+    Some(match statement {
         BatchStatement::Insert(insert) => (&mut insert.using, &mut insert.returning),
         BatchStatement::Update(update) => (&mut update.using, &mut update.returning),
         BatchStatement::Delete(delete) => (&mut delete.using, &mut delete.returning),
-    }
+        BatchStatement::Check(_) => return None,
+    })
 }
 
 /// Whether the result is certain to have this column under its own name, with no alias of that

@@ -68,10 +68,11 @@ impl ChangingCalls {
 
 /// Wraps a write in a batch, which takes over its consistency level.
 pub(crate) fn as_batch(mut statement: BatchStatement) -> Batch {
-    let (own, _) = clauses(&mut statement);
-    let mut using = own.clone();
-    using.attributes.retain(|it| matches!(it, Attribute::Consistency(..)));
-    own.attributes.retain(|it| !matches!(it, Attribute::Consistency(..)));
+    let mut using = sql::Using::default();
+    if let Some((own, _)) = clauses(&mut statement) {
+        let levels = own.attributes.extract_if(.., |it| matches!(it, Attribute::Consistency(..)));
+        using.attributes.extend(levels);
+    }
     Batch { kind: BatchKind::Unlogged, using, statements: vec![statement], is_one_insert: false }
 }
 
@@ -124,7 +125,7 @@ pub(crate) fn by_row(
             delete.targets.retain(|it| is_regular(it.column()));
             !delete.targets.is_empty()
         }
-        BatchStatement::Insert(_) => false,
+        BatchStatement::Insert(_) | BatchStatement::Check(_) => false,
     };
     let partition = table.partition;
     let mut last: Vec<Bytes> = Vec::new();
@@ -168,7 +169,7 @@ fn take_rows(
 
 /// Returns the WHERE clause of a write of columns without IF, RETURNING and a context.
 fn relations(statement: &mut BatchStatement) -> Option<&mut Vec<Relation>> {
-    let (using, returning) = clauses(statement);
+    let (using, returning) = clauses(statement)?;
     let is_plain = returning.is_empty() && using.context().is_none();
     if !is_plain || is_conditional(statement) {
         return None;

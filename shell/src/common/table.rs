@@ -1,7 +1,8 @@
 //! The schema of the copied table, and the statements that read and write it.
 
 use driver::{BindError, ConflictMode, ExecuteError, Request, Row, ServerErrorKind, Session};
-use types::{Consistency, CqlType, Value};
+use sql::Name;
+use types::{CONDITION_NEEDED, Consistency, CqlType, Value};
 use uuid::Uuid;
 
 use super::retry::{Retries, is_transient};
@@ -94,6 +95,11 @@ pub enum TableError {
     Schema { table: String },
     #[error("column {column} has type {kind}, which COPY does not support")]
     Kind { column: String, kind: String },
+    #[error(
+        "{CONDITION_NEEDED}, so nothing was written: first run ALTER TABLE {table} WITH \
+         conditional_only = false"
+    )]
+    ConditionalOnly { table: String },
     #[error(transparent)]
     Execute(#[from] ExecuteError),
     #[error(transparent)]
@@ -105,6 +111,8 @@ const COLUMNS: &str = "SELECT column_name, kind, position, type FROM system_sche
 const ID: &str = "SELECT id FROM system_schema.tables WHERE keyspace_name = ? AND table_name = ?";
 const BASE: &str =
     "SELECT base_table_name FROM system_schema.views WHERE keyspace_name = ? AND view_name = ?";
+const CONDITIONAL_ONLY: &str =
+    "SELECT conditional_only FROM system_views.tables WHERE keyspace_name = ? AND table_name = ?";
 const TRUNCATIONS: &str = "SELECT truncated_at FROM system.local";
 
 impl Table {
@@ -137,6 +145,28 @@ impl Table {
         let base = Self { keyspace, name: base, id, truncations, columns, mode, counters, is_view };
         let columns = base.typed(session, found).await?;
         Ok(Self { name, columns, ..base })
+    }
+
+    /// Fails if the table takes only conditional writes.
+    pub(crate) async fn allow_plain_writes(
+        &self,
+        session: &Session,
+        retries: Retries,
+    ) -> Result<(), TableError> {
+        let key = [&self.keyspace, &self.name].map(|it| Some(Value::Text(it.clone())));
+        match ask(session, CONDITIONAL_ONLY, &key, retries).await {
+            Ok(rows) if first(&rows) == Some(Value::Boolean(true)) => {
+                let table = format!("{}.{}", Name::new(&self.keyspace), Name::new(&self.name));
+                Err(TableError::ConditionalOnly { table })
+            }
+            // The server lacks the option.
+            Err(TableError::Execute(ExecuteError::Server(error)))
+                if error.kind == ServerErrorKind::Invalid =>
+            {
+                Ok(())
+            }
+            answer => answer.map(drop),
+        }
     }
 
     /// Whether this is a siblings table.

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use driver::{BindError, ConflictMode, ExecuteError, Prepared, Request, Row, ServerErrorKind};
-use types::{Consistency, Value};
+use types::{CONDITION_NEEDED, Consistency, Value};
 use uuid::Uuid;
 
 use super::CopyError;
@@ -411,9 +411,11 @@ pub(super) fn is_refused(error: &ExecuteError) -> bool {
     matches!(error, ExecuteError::Server(error) if error.kind == ServerErrorKind::Invalid)
 }
 
-/// Whether a permission is missing, or the cluster has too few members for the level.
+/// Whether a permission is missing, the table has become `conditional_only`, or the cluster has too
+/// few members for the level.
 fn is_fatal(error: &ExecuteError) -> bool {
     let is_denied = matches!(error, ExecuteError::Server(error)
-        if error.kind == ServerErrorKind::Unauthorized);
+        if error.kind == ServerErrorKind::Unauthorized
+            || error.message.starts_with(CONDITION_NEEDED));
     is_denied || error.is_never_met()
 }

@@ -213,7 +213,7 @@ impl Shell {
         };
         let sent = self.send(text.into()).await;
         let is_data = table_of(statement).is_some()
-            || matches!(statement, Statement::Use(_) | Statement::Batch(_));
+            || matches!(statement, Statement::Use(_) | Statement::Batch(_) | Statement::Check(_));
         if !is_data {
             self.catalog.clear();
         }

@@ -29,12 +29,14 @@ pub(crate) const CONCEPTS: &[Topic] = &[
          event at QUORUM.",
     ),
     topic(
-        &["CONDITIONS", "CONDITION", "IF", "LWT"],
+        &["CONDITIONS", "CONDITION", "IF", "LWT", "TRANSACTION", "TRANSACTIONS"],
         "INSERT … IF NOT EXISTS;  UPDATE … IF column = value AND …;  DELETE … IF EXISTS",
         "A write with IF is applied only if its condition holds, and no other conditional write \
          can come between the check and the write. The column [applied] shows the outcome. If it \
          is false, the other columns show the current values. A majority of the replicas must be \
          up.\n\
+         A BATCH with IF or CHECK is a transaction on up to 32 partitions of one keyspace. If it \
+         has several, [failed] lists the statements whose conditions were false, counted from 0.\n\
          After a write timeout, the outcome is unknown. A SELECT at consistency SERIAL shows \
          whether the write was applied so far; a delayed one can still apply while its condition \
          holds. Do not mix conditional and plain writes of one row: a plain write ignores \

@@ -230,7 +230,8 @@ fn send_in_every_way(
 ) -> Result<Vec<(&'static str, Reply)>> {
     let mut replies =
         vec![("QUERY", user.query(text)?), ("EXECUTE", execute(user, id, &Ask::at(Quorum))?)];
-    let is_write = ["INSERT", "UPDATE", "DELETE", "CHECK"].iter().any(|verb| text.starts_with(verb));
+    let is_write =
+        ["INSERT", "UPDATE", "DELETE", "CHECK"].iter().any(|verb| text.starts_with(verb));
     if is_write && !text.contains("RETURNING") {
         replies.push(("BATCH", batch(user, &[BatchStatement::Text(text)])?));
         replies.push(("prepared BATCH", batch(user, &[BatchStatement::Prepared(id)])?));

@@ -48,7 +48,8 @@ impl Generator {
         self.has_markers = self.one_in(3);
         let text = match self.below(20) {
             0..=7 => self.select(),
-            8..=14 => self.write(),
+            8..=13 => self.write(),
+            14 => self.conditional(),
             15 | 16 => {
                 let (kind, writes) = (self.maybe(2, "UNLOGGED"), self.many("; ", Self::write));
                 format!("BEGIN {kind} BATCH {writes} APPLY BATCH")
@@ -136,6 +137,24 @@ impl Generator {
             return format!("{text} RETURNING {}", self.many(", ", Self::selector));
         }
         text
+    }
+
+    /// Generates a CHECK, alone or in a transaction.
+    fn conditional(&mut self) -> String {
+        let check = |it: &mut Self, key: &str| {
+            let (table, (column, _, kind)) = (it.pick(&TABLES), it.pick(COLUMNS));
+            let condition = match it.below(3) {
+                0 => it.pick(&["EXISTS", "NOT EXISTS"]).to_owned(),
+                _ => format!("{column} != {}", it.term(kind)),
+            };
+            let row = format!("k = {key} AND p = 'a' AND c = 0 AND d = 'a'");
+            format!("CHECK app.{table} WHERE {row} IF {condition}")
+        };
+        if self.one_in(3) {
+            return check(self, "0");
+        }
+        let checks = self.many("; ", |it| check(it, "#"));
+        format!("BEGIN BATCH {checks}; {} APPLY BATCH", self.write())
     }
 
     fn assignments(&mut self) -> String {

@@ -139,6 +139,25 @@ fn the_schema_and_the_roles_come_from_cassandra() -> Result<()> {
 }
 
 #[test]
+fn conditional_only_follows_the_rows_and_refuses_a_later_import() -> Result<()> {
+    let cluster = Cluster::builder("import-conditional-only").nodes(1).start()?;
+    cluster.define(&[
+        SHOP[0],
+        "CREATE TABLE shop.t (k int PRIMARY KEY) WITH conditional_only = true",
+        "INSERT INTO shop.t (k) VALUES (1) IF NOT EXISTS",
+    ])?;
+    let (copy, alter) =
+        ("--table shop.t --into shop.u", "ALTER TABLE shop.u WITH conditional_only");
+    import(&cluster, copy, 0, &[])?;
+    assert_eq!(cluster.nodes()[0].client()?.rows("SELECT * FROM shop.u")?.shown()?, ["1"]);
+    import(&cluster, copy, 1, &[&format!("{alter} = false")])?;
+    import(&cluster, &format!("{copy} --verify"), 0, &[])?;
+    cluster.define(&[&format!("{alter} = false"), "TRUNCATE shop.u"])?;
+    import(&cluster, copy, 0, &[&format!("{alter} = true")])?;
+    cluster.finish()
+}
+
+#[test]
 fn a_table_is_copied_inside_a_cluster_with_its_types_indexes_and_options() -> Result<()> {
     let cluster = Cluster::builder("import-inside").nodes(1).start()?;
     cluster.define(&SHOP)?;

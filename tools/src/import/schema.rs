@@ -67,7 +67,9 @@ pub(super) struct Plan {
     pub(super) tables: Vec<TableCopy>,
     script: Script,
     /// The statements that follow the rows.
-    views: Script,
+    after_rows: Script,
+    /// The tables of the target that refuse plain writes.
+    conditional_only: Vec<TableName>,
     /// The tables that cannot be imported, each with the reason.
     refused: Vec<(TableName, String)>,
     /// What the rows can lose. Only the import itself finds out whether they do.
@@ -143,7 +145,10 @@ impl Plan {
         let sizes: Vec<Size> = self.tables.iter().filter_map(|table| table.size).collect();
         let total = (sizes.len() > 1).then(|| format!("total: {}", Size::sum(&sizes)));
         let sections = [
-            ("Statements to run", [self.script.statements(), self.views.statements()].concat()),
+            (
+                "Statements to run",
+                [self.script.statements(), self.after_rows.statements()].concat(),
+            ),
             ("Rows to copy", rows.chain(total).collect()),
             ("Left out or changed", [deletions, self.warnings(), self.risks.clone()].concat()),
             ("Depending on the rows", self.possible_losses(is_mirror, choices.ttl)),
@@ -194,15 +199,23 @@ impl Plan {
         Err(SchemaError::TablesLeftOut { tables: names.join(", ") })
     }
 
+    /// Fails if a table of the target would refuse the rows.
+    pub(super) fn allow_plain_writes(&self) -> Result<(), SchemaError> {
+        match self.conditional_only.first() {
+            Some(table) => Err(SchemaError::ConditionalOnly { table: table.clone() }),
+            None => Ok(()),
+        }
+    }
+
     /// Creates what the target lacks. Indexes precede the rows, so no node scans a table again.
     pub(super) async fn apply(&self, target: &Session) -> Result<(), SchemaError> {
         self.script.run(target).await
     }
 
-    /// Creates the materialized views. They follow the rows, because a view makes its table refuse
-    /// values that are too long for its key.
-    pub(super) async fn create_views(&self, target: &Session) -> Result<(), SchemaError> {
-        self.views.run(target).await
+    /// Creates the materialized views and sets `conditional_only`. Both follow the rows, because
+    /// they make a table refuse writes: a view refuses values that are too long for its key.
+    pub(super) async fn finish(&self, target: &Session) -> Result<(), SchemaError> {
+        self.after_rows.run(target).await
     }
 }
 

@@ -1,9 +1,11 @@
 //! The rules for counters in CREATE TABLE and ALTER TABLE.
 
+use std::collections::BTreeMap;
+
 use schema::{Alteration, ColumnKind, Conflict, Table};
 use types::CqlType;
 
-use super::options::Options;
+use super::options::{Options, sets_conditional_only};
 use crate::error::CounterError;
 
 /// Returns the conflict mode that a new table's statement decides, if any. A table with a counter is
@@ -22,7 +24,7 @@ pub(super) fn conflict_of(
     if let Some(given) = options.conflict.filter(|given| !given.is_merge()) {
         return Err(CounterError::Conflict { given: given.name() });
     }
-    check_ttl(options.default_ttl)?;
+    check_options(options.default_ttl, &options.kept)?;
     Ok(Some(Conflict::MergeWithCounters))
 }
 
@@ -30,12 +32,18 @@ pub(super) fn conflict_of(
 pub(super) fn check_altered(table: &Table, alteration: &Alteration) -> Result<(), CounterError> {
     match alteration {
         Alteration::Options(options) if table.conflict.has_counters() => {
-            check_ttl(options.default_ttl)
+            check_options(options.default_ttl, &options.others)
         }
         _ => Ok(()),
     }
 }
 
-fn check_ttl(default_ttl: Option<u32>) -> Result<(), CounterError> {
+fn check_options(
+    default_ttl: Option<u32>,
+    others: &BTreeMap<String, String>,
+) -> Result<(), CounterError> {
+    if sets_conditional_only(others) {
+        return Err(CounterError::ConditionalOnly);
+    }
     if default_ttl.is_some_and(|ttl| ttl > 0) { Err(CounterError::DefaultTtl) } else { Ok(()) }
 }

@@ -5,13 +5,14 @@
 use std::collections::BTreeMap;
 
 use schema::{
-    Alteration, Conflict, MetadataChange, SLOPPY_READS, Snapshot, SpeculativeRetry, TableOptions,
+    Alteration, CONDITIONAL_ONLY, Conflict, MetadataChange, SLOPPY_READS, Snapshot,
+    SpeculativeRetry, TableOptions,
 };
 use sql::{Literal, Property, PropertyValue};
 use uuid::Uuid;
 
 use super::{property, storage};
-use crate::error::{DefinitionError, PlanError};
+use crate::error::{ConditionError, DefinitionError, PlanError};
 use crate::expiry::TTL_MAX;
 use crate::kept::{self, plain};
 
@@ -24,7 +25,7 @@ pub(super) struct Options {
     pub(super) speculative_retry: Option<SpeculativeRetry>,
     /// In seconds. 0 means no TTL.
     pub(super) default_ttl: Option<u32>,
-    /// `sloppy_reads` and the options that have no effect, with their values as CQL literals.
+    /// `sloppy_reads`, `conditional_only` and the options that have no effect, as CQL literals.
     pub(super) kept: BTreeMap<String, String>,
 }
 
@@ -40,9 +41,9 @@ impl Options {
                     options.speculative_retry = Some(property::speculative_retry(property)?);
                 }
                 "sloppy_quorum" => options.sloppy_quorum = Some(property::boolean(property)?),
-                SLOPPY_READS => {
+                name @ (SLOPPY_READS | CONDITIONAL_ONLY) => {
                     let value = property::boolean(property)?.to_string();
-                    options.kept.insert(SLOPPY_READS.to_owned(), value);
+                    options.kept.insert(name.to_owned(), value);
                 }
                 name => drop(options.kept.insert(name.to_owned(), kept_value(property)?)),
             }
@@ -108,6 +109,28 @@ pub(super) fn check_sloppy_reads(
         return Err(DefinitionError::Bounds { property, bounds, given });
     }
     Ok(())
+}
+
+/// Refuses to set `conditional_only` while some node may ignore it. The register may run on such a
+/// node, so its own check is not enough.
+pub(super) fn check_conditional_only(
+    change: &MetadataChange,
+    snapshot: &Snapshot,
+) -> Result<(), ConditionError> {
+    let options = match change {
+        MetadataChange::CreateTable { spec, .. } => &spec.options,
+        MetadataChange::AlterTable { alteration: Alteration::Options(new), .. } => &new.others,
+        _ => return Ok(()),
+    };
+    if sets_conditional_only(options) && !snapshot.value.is_upgraded {
+        return Err(ConditionError::NotUpgraded);
+    }
+    Ok(())
+}
+
+/// Whether these options have `conditional_only = true`.
+pub(super) fn sets_conditional_only(options: &BTreeMap<String, String>) -> bool {
+    options.get(CONDITIONAL_ONLY).is_some_and(|value| value == "true")
 }
 
 fn default_ttl(property: &Property) -> Result<u32, DefinitionError> {

@@ -5,8 +5,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use schema::{
-    CDC, Column, ColumnId, ColumnKind, IndexId, MaterializedView, MetadataChange, SLOPPY_READS,
-    Table, TableOptions, ViewChange, ViewChangeError, ViewRelation,
+    CDC, CONDITIONAL_ONLY, Column, ColumnId, ColumnKind, IndexId, MaterializedView, MetadataChange,
+    SLOPPY_READS, Table, TableOptions, ViewChange, ViewChangeError, ViewRelation,
 };
 use sql::{
     AlterView, CreateView, DropView, PrimaryKey, Properties, Qualified, Relation, Selector,
@@ -290,7 +290,7 @@ fn options(
     properties: &Properties,
     before: &BTreeMap<String, String>,
 ) -> Result<(TableOptions, Vec<String>), PlanError> {
-    let mut of_tables = ["conflict", "sloppy_quorum", SLOPPY_READS].into_iter();
+    let mut of_tables = ["conflict", "sloppy_quorum", SLOPPY_READS, CONDITIONAL_ONLY].into_iter();
     if let Some(given) = of_tables.find_map(|name| properties.find(name)) {
         return Err(property::unknown(given).into());
     }

@@ -1,5 +1,7 @@
 //! Errors in conditional statements. Messages copy Cassandra's where it has an equivalent.
 
+use types::CONDITION_NEEDED;
+
 /// The reason why a conditional statement, or a read at SERIAL, was rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
@@ -27,6 +29,19 @@ pub enum ConditionError {
          to {purpose} non static columns"
     )]
     DeleteRange { purpose: &'static str },
+    #[error(
+        "CHECK must name one row by its full primary key; the partition key is enough if it tests \
+         only static columns"
+    )]
+    CheckRange,
+    /// A write without a condition to a table with `conditional_only`.
+    #[error(
+        "{CONDITION_NEEDED}: add IF to the statement or to its batch, or run ALTER TABLE {table} \
+         WITH conditional_only = false"
+    )]
+    PlainWrite { table: String },
+    #[error("conditional_only can be set only when the upgrade of all nodes has finished")]
+    NotUpgraded,
     #[error("PRIMARY KEY column '{column}' cannot have IF conditions")]
     KeyColumn { column: String },
     /// A relation that only a WHERE clause can have.

@@ -13,6 +13,8 @@ pub enum CounterError {
     Conflict { given: &'static str },
     #[error("Cannot set default_time_to_live on a table with counters")]
     DefaultTtl,
+    #[error("a table with counters cannot have conditional_only, because it refuses IF")]
+    ConditionalOnly,
     #[error(
         "Cannot set the value of counter column {column} (counters can only be \
          incremented/decremented, not set)"

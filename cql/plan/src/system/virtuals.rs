@@ -7,7 +7,9 @@ use types::Value;
 
 use super::describe::virtuals;
 use super::system_schema::{COLUMNS, column_rows};
-use super::table::{Record, Rows, SystemTable, View, clustering, partition, regular, text};
+use super::table::{
+    Record, Rows, SystemTable, View, appended, clustering, partition, regular, text,
+};
 
 pub(super) const VIEWS: &[SystemTable] = &[SystemTable {
     keyspace: "system_views",
@@ -18,6 +20,7 @@ pub(super) const VIEWS: &[SystemTable] = &[SystemTable {
         clustering("table_name", "text"),
         regular("conflict", "text"),
         regular("sloppy_quorum", "boolean"),
+        appended("conditional_only", "boolean"),
     ],
     rows: Rows::Of(conflict_modes),
 }];
@@ -58,6 +61,7 @@ fn conflict_modes(view: &View<'_>) -> Vec<Record> {
             ("table_name", text(&table.name)),
             ("conflict", text(table.conflict.name())),
             ("sloppy_quorum", Value::Boolean(table.sloppy_quorum)),
+            ("conditional_only", Value::Boolean(table.is_conditional_only())),
         ]
     };
     tables.map(|table| record(table)).collect()

@@ -2,11 +2,13 @@
 
 mod arithmetic;
 mod binding;
+mod checks;
 mod operators;
 mod results;
 mod stamps;
+mod transactions;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use repair::cells::{Ranges, merge_encoded};
@@ -15,7 +17,7 @@ use ring::StoreId;
 use schema::{Conflict, ReplicaMutation, RowCopy, RowKey};
 
 use crate::fixture::{Fixture, NOW_US, Sent, changes_of, shown, shown_row};
-use crate::{BindContext, ConditionalPlan, Decision, FoundRows, Plan, PlanError};
+use crate::{BindContext, ConditionalPlan, Decision, FoundRows, Plan, PlanError, TransactionPlan};
 
 const MODES: [&str; 3] = ["siblings", "lww", "merge"];
 
@@ -82,6 +84,7 @@ impl Replica {
                 self.commit(found.written());
                 result
             }
+            Ok(Plan::Transaction(plan)) => self.transact(&plan),
             Ok(Plan::ReadRow(mut plan)) => {
                 let static_row = plan.answer.static_row_of(&plan.key);
                 plan.answer.set_static_row(static_row.and_then(|key| self.fetch(&key)));
@@ -141,6 +144,26 @@ impl Replica {
             [] => result.texts().join("; "),
             names => format!("{}: {}", names.join(" "), result.texts().join("; ")),
         }
+    }
+
+    /// Evaluates each partition alone, and writes the rows of all if no condition is false.
+    fn transact(&mut self, plan: &TransactionPlan) -> String {
+        let (mut failed, mut written) = (BTreeSet::new(), Vec::new());
+        for partition in plan.partitions() {
+            let found = self.read(&[&**partition]);
+            failed.extend(partition.failed_statements(&found, self.now_us).unwrap());
+            let decision = partition.decide(&found, self.now_us, self.clock_us, ACTOR).unwrap();
+            if let Decision::Applied { rows, .. } = decision {
+                written.extend(rows);
+            }
+        }
+        if failed.is_empty() {
+            self.commit(written);
+        }
+        let rows = plan.answer(&failed);
+        let result = shown(&rows.columns, |out| rows.write(out));
+        assert_eq!(result.names(), ["[applied]", "[failed]"]);
+        result.texts().join("; ")
     }
 
     /// Returns a row with the range tombstone that covers it.

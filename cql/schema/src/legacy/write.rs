@@ -21,6 +21,11 @@ pub(crate) fn check_fits(value: &ClusterMetadata) -> Result<(), ChangeError> {
         let why = "transactions can run only when the upgrade to 0.1.8 has finished";
         return Err(ChangeError::Unsupported { why: why.to_owned() });
     }
+    // A node of 0.1.7 would store the option, and accept plain writes.
+    if tables(&value.schema).any(Table::is_conditional_only) {
+        let why = "conditional_only can be set only when the upgrade to 0.1.8 has finished";
+        return Err(ChangeError::Unsupported { why: why.to_owned() });
+    }
     Ok(())
 }
 

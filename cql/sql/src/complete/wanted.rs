@@ -26,7 +26,7 @@ pub(super) enum Wanted {
 use Wanted::{Columns, Functions, Keyspaces, Levels, Sign, Tables, Types, Word};
 
 /// The first words of statements.
-const STATEMENTS: [&str; 15] = [
+const STATEMENTS: [&str; 16] = [
     "SELECT",
     "INSERT INTO",
     "UPDATE",
@@ -37,6 +37,7 @@ const STATEMENTS: [&str; 15] = [
     "DROP",
     "TRUNCATE",
     "USE",
+    "CHECK",
     "DESCRIBE",
     "GRANT",
     "REVOKE",
@@ -84,6 +85,8 @@ pub(super) fn wanted(line: &[Token<'_>], in_batch: bool) -> Vec<Wanted> {
         update(line)
     } else if is("DELETE") {
         delete(line)
+    } else if is("CHECK") {
+        check(rest)
     } else if is("BEGIN") {
         begin(rest)
     } else if is("APPLY") {
@@ -125,7 +128,7 @@ fn one_of(rest: &[Token<'_>], keywords: &[&'static str]) -> Vec<Wanted> {
 }
 
 fn in_a_batch() -> Vec<Wanted> {
-    words(&["INSERT INTO", "UPDATE", "DELETE", "APPLY BATCH"])
+    words(&["INSERT INTO", "UPDATE", "DELETE", "CHECK", "APPLY BATCH"])
 }
 
 /// Returns the number of unclosed parentheses in `line`.
@@ -340,12 +343,22 @@ fn delete(line: &[Token<'_>]) -> Vec<Wanted> {
     }
 }
 
+fn check(rest: &[Token<'_>]) -> Vec<Wanted> {
+    match clause(rest, &["WHERE", "IF"]) {
+        ("WHERE", rest) => relations(rest, &["IF"]),
+        ("IF", []) => vec![Word("EXISTS"), Word("NOT EXISTS"), Columns],
+        ("IF", [not, rest @ ..]) if not.is("NOT") => one_of(rest, &["EXISTS"]),
+        ("IF", rest) => conditions(rest),
+        _ => table(rest, words(&["WHERE"])),
+    }
+}
+
 fn begin(rest: &[Token<'_>]) -> Vec<Wanted> {
     match rest.iter().position(|token| token.is("BATCH")) {
         None if rest.is_empty() => words(&["BATCH", "UNLOGGED BATCH"]),
         None => words(&["BATCH"]),
         Some(place) => {
-            let verbs = ["INSERT", "UPDATE", "DELETE"];
+            let verbs = ["INSERT", "UPDATE", "DELETE", "CHECK"];
             let is_verb = |token: &Token<'_>| verbs.iter().any(|verb| token.is(verb));
             match rest[place + 1..].iter().position(is_verb) {
                 Some(verb) => wanted(&rest[place + 1 + verb..], true),
@@ -385,6 +398,7 @@ const TABLE_PROPERTIES: &[&str] = &[
     "CLUSTERING ORDER BY (",
     "comment = '",
     "conflict = '",
+    "conditional_only = ",
     "default_time_to_live = ",
     "sloppy_quorum = ",
     "sloppy_reads = ",

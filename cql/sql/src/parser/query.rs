@@ -1,11 +1,11 @@
-//! SELECT, INSERT, UPDATE, DELETE and BATCH, after their first word.
+//! SELECT, INSERT, UPDATE, DELETE, CHECK and BATCH, after their first word.
 
 use sqlparser::tokenizer::Token;
 
 use super::Parser;
 use crate::{
-    Batch, BatchKind, BatchStatement, Delete, Insert, Missing, Qualified, Select, Selection,
-    Selector, Statement, SyntaxError, Term, Update,
+    Batch, BatchKind, BatchStatement, Check, Condition, Delete, Insert, Missing, Qualified, Select,
+    Selection, Selector, Statement, SyntaxError, Term, Update,
 };
 
 impl Parser {
@@ -115,6 +115,16 @@ impl Parser {
         Ok(Delete { targets, table, using, relations, condition, returning })
     }
 
+    pub(super) fn check(&mut self) -> Result<Check, SyntaxError> {
+        let table = self.qualified("a table")?;
+        let relations = self.relations()?;
+        if self.takes_words(&["IF", "NOT", "EXISTS"]) {
+            return Ok(Check { table, relations, condition: Condition::NotExists });
+        }
+        let Some(condition) = self.condition()? else { return self.refuse("IF") };
+        Ok(Check { table, relations, condition })
+    }
+
     pub(super) fn batch(&mut self) -> Result<Statement, SyntaxError> {
         let kind = self.batch_kind()?;
         let using = self.using()?;
@@ -151,6 +161,9 @@ impl Parser {
         if self.takes_word("DELETE") {
             return self.delete().map(BatchStatement::Delete);
         }
-        self.refuse("INSERT, UPDATE, DELETE or APPLY BATCH")
+        if self.takes_word("CHECK") {
+            return self.check().map(BatchStatement::Check);
+        }
+        self.refuse("INSERT, UPDATE, DELETE, CHECK or APPLY BATCH")
     }
 }

@@ -10,8 +10,8 @@ use uuid::Uuid;
 
 use crate::{
     AlterKeyspace, AlterTable, AlterType, AlterView, Alteration, Assignment, At, Attribute, Batch,
-    BatchKind, BatchStatement, Change, CollectionPart, ColumnDefinition, Comparison, Condition,
-    CreateIndex, CreateKeyspace, CreateTable, CreateType, CreateView, Delete, Describe,
+    BatchKind, BatchStatement, Change, Check, CollectionPart, ColumnDefinition, Comparison,
+    Condition, CreateIndex, CreateKeyspace, CreateTable, CreateType, CreateView, Delete, Describe,
     DescribeKind, DescribeSubject, DropIndex, DropKeyspace, DropTable, DropType, DropView, InList,
     IndexedColumn, Insert, Literal, Marker, Missing, Name, Operator, OrderBy, PrimaryKey,
     Properties, Property, PropertyValue, Qualified, Relation, Select, Selection, Selector,
@@ -27,6 +27,7 @@ pub(crate) fn statement() -> impl Strategy<Value = Statement> {
         1 => insert().prop_map(Statement::Insert).boxed(),
         1 => update().prop_map(Statement::Update).boxed(),
         1 => delete().prop_map(Statement::Delete).boxed(),
+        1 => check().prop_map(Statement::Check).boxed(),
         1 => batch().prop_map(Statement::Batch).boxed(),
         1 => describe().prop_map(Statement::Describe),
     ]
@@ -180,6 +181,7 @@ fn batch() -> impl Strategy<Value = Batch> {
         insert().prop_map(BatchStatement::Insert).boxed(),
         update().prop_map(BatchStatement::Update).boxed(),
         delete().prop_map(BatchStatement::Delete).boxed(),
+        check().prop_map(BatchStatement::Check).boxed(),
     ];
     (kind, using(), vec(statement, 0..4)).prop_map(|(kind, using, statements)| Batch {
         kind,
@@ -319,6 +321,12 @@ fn delete() -> impl Strategy<Value = Delete> {
             returning,
         },
     )
+}
+
+fn check() -> impl Strategy<Value = Check> {
+    let condition = condition().prop_map(|it| it.unwrap_or(Condition::NotExists));
+    (qualified(), vec(relation().boxed(), 1..3), condition)
+        .prop_map(|(table, relations, condition)| Check { table, relations, condition })
 }
 
 fn using() -> impl Strategy<Value = Using> {

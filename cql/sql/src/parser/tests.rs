@@ -229,6 +229,10 @@ const BATCHES: &[(&str, &str)] = &[
     ("BEGIN BATCH APPLY BATCH", "BEGIN BATCH APPLY BATCH"),
     ("begin logged batch apply batch;", "BEGIN BATCH APPLY BATCH"),
     (
+        "begin batch check check where check = ? if exists check t where a = 1 if not exists apply batch",
+        "BEGIN BATCH CHECK check WHERE check = ? IF EXISTS; CHECK t WHERE a = 1 IF NOT EXISTS; APPLY BATCH",
+    ),
+    (
         "BEGIN UNLOGGED BATCH USING TIMESTAMP ? AND CONSISTENCY one INSERT INTO t (a) VALUES (1); UPDATE t SET a += 1 WHERE b = ? DELETE FROM t WHERE a = 1; APPLY BATCH;",
         "BEGIN UNLOGGED BATCH USING TIMESTAMP ? AND CONSISTENCY ONE INSERT INTO t (a) VALUES (1); UPDATE t SET a = a + 1 WHERE b = ?; DELETE FROM t WHERE a = 1; APPLY BATCH",
     ),
@@ -391,12 +395,13 @@ const REFUSED: &[(&str, &str)] = &[
     ),
     (
         "BEGIN BATCH DELETE FROM t WHERE a = 1;",
-        "line 1:39: expected INSERT, UPDATE, DELETE or APPLY BATCH, found end of text",
+        "line 1:39: expected INSERT, UPDATE, DELETE, CHECK or APPLY BATCH, found end of text",
     ),
     (
         "BEGIN BATCH ; APPLY BATCH",
-        "line 1:13: expected INSERT, UPDATE, DELETE or APPLY BATCH, found `;`",
+        "line 1:13: expected INSERT, UPDATE, DELETE, CHECK or APPLY BATCH, found `;`",
     ),
+    ("CHECK t WHERE a = 1", "line 1:20: expected IF, found end of text"),
     ("BEGIN BATCH APPLY", "line 1:18: expected BATCH, found end of text"),
     (
         "ALTER VIEW v",

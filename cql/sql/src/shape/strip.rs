@@ -3,7 +3,7 @@
 //! A collection literal and the list after IN each become one marker, whatever their length.
 
 use crate::{
-    Assignment, Attribute, Change, Condition, Delete, InList, Insert, Marker, Name, OrderBy,
+    Assignment, Attribute, Change, Check, Condition, Delete, InList, Insert, Marker, Name, OrderBy,
     Qualified, Relation, Select, Selection, Selector, Subject, Target, Term, TermKind, Test,
     Update, Using,
 };
@@ -58,6 +58,13 @@ pub(super) fn delete<'a>(it: &'a mut Delete, keyspace: Option<&str>) -> &'a Dele
     it
 }
 
+pub(super) fn check<'a>(it: &'a mut Check, keyspace: Option<&str>) -> &'a Check {
+    qualify(&mut it.table, keyspace);
+    relations(&mut it.relations);
+    condition(&mut it.condition);
+    it
+}
+
 fn qualify(table: &mut Qualified, keyspace: Option<&str>) {
     if table.keyspace.is_none() {
         table.keyspace = keyspace.map(Name::new);
@@ -88,7 +95,7 @@ fn target(target: &mut Target) {
 fn condition(condition: &mut Condition) {
     match condition {
         Condition::All(all) => relations(all),
-        Condition::Exists => {}
+        Condition::Exists | Condition::NotExists => {}
     }
 }
 

@@ -37,6 +37,7 @@ pub(super) async fn insert(
     mut select: Select,
     replaces: bool,
 ) -> Result<String, BulkError> {
+    table.allow_plain_writes(runner.session, RETRIES).await.map_err(CopyError::from)?;
     let given_lifetime = take_lifetime(runner.session, &mut select).await?;
     let source = runner.table(&select.table).await?;
     if source.id == table.id {

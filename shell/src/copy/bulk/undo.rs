@@ -31,8 +31,8 @@ use crate::common::progress::{Progress, Rate};
 use crate::common::screen::{note, warn};
 use crate::common::table::{Role, Scope, Table};
 use crate::copy::expiry::Expiry;
-use crate::copy::prompt;
 use crate::copy::writer::{is_refused, unsent};
+use crate::copy::{CopyError, prompt};
 
 /// How often a row is read again because another client has changed it before the write.
 const ROUNDS_MAX: usize = 16;
@@ -54,7 +54,11 @@ pub(super) async fn undo(runner: BulkRunner<'_>, file: &UndoFile) -> Result<Stri
         ));
     }
     let codec = RowCodec::new(&table);
-    let total = check(file, &codec).await?;
+    let (total, has_siblings) = check(file, &codec).await?;
+    // A conditional write cannot add a sibling.
+    if has_siblings {
+        table.allow_plain_writes(session, RETRIES).await.map_err(CopyError::from)?;
+    }
     let question = format!("Restore {} of {}?", count_of_rows(total), table.shown());
     if runner.asks && !prompt::ask(&question).await? {
         return Err(BulkError::Declined);
@@ -103,14 +107,17 @@ pub(super) async fn undo(runner: BulkRunner<'_>, file: &UndoFile) -> Result<Stri
     Err(BulkError::NotRestored { summary, file: file.path().display().to_string() })
 }
 
-/// Checks all pending lines before the first write, and counts them.
-async fn check(file: &UndoFile, codec: &RowCodec) -> Result<u64, BulkError> {
+/// Checks all pending lines before the first write. Returns their number, and whether one of their
+/// rows has siblings.
+async fn check(file: &UndoFile, codec: &RowCodec) -> Result<(u64, bool), BulkError> {
     let mut total = 0;
+    let mut has_siblings = false;
     let mut computed = BTreeSet::new();
     for line in file.pending()? {
         let (_, row) = decode(file, codec, line)?;
         let columns = row.places.iter().zip(&row.new).filter(|(_, new)| **new == NewValue::Unknown);
         computed.extend(columns.map(|(place, _)| &codec.regular[*place].name));
+        has_siblings |= row.old.len() > 1;
         total += 1;
         if total % LINES_PER_TURN == 0 {
             tokio::task::yield_now().await;
@@ -121,7 +128,7 @@ async fn check(file: &UndoFile, codec: &RowCodec) -> Result<u64, BulkError> {
             "the statement did not give {name} a constant, so a later edit of it is overwritten too"
         ));
     }
-    Ok(total)
+    Ok((total, has_siblings))
 }
 
 fn decode(

@@ -89,6 +89,8 @@ impl Catalog {
                 Ok(Statement::CreateTable(create)) => {
                     if let Some(table) = self.tables.get_mut(&create.table.name.text) {
                         table.options = options(&create.properties);
+                        let value = table.options.remove("conditional_only");
+                        table.is_conditional_only = value.is_some_and(|it| it != "false");
                         table.ignored_options = BTreeSet::new();
                         // Starling's flags show COMPACT STORAGE only with clustering columns.
                         table.flags.retain(|flag| !create.compact_storage || flag != "compound");

@@ -36,6 +36,11 @@ pub(in crate::import) enum SchemaError {
     Keyspace { keyspace: String, why: String },
     #[error("the target already has a different {object}: {difference}")]
     Differs { object: String, difference: String },
+    #[error(
+        "table {table} accepts only conditional writes: before the import, run ALTER TABLE {table} \
+         WITH conditional_only = false"
+    )]
+    ConditionalOnly { table: TableName },
     #[error("these tables cannot be imported: {tables}")]
     TablesLeftOut { tables: String },
     #[error(

@@ -243,6 +243,7 @@ impl<'a> Planner<'a> {
             self.plan.script.warnings.push(warning);
         }
         self.list_table_features(pair, table, from);
+        self.plan_conditional_only(table, existing, into);
         for index in pair.from.indexes.iter().filter(|index| index.table == from.table) {
             index.plan((from, table), (into, &pair.into), &mut self.plan.script);
         }
@@ -267,6 +268,26 @@ impl<'a> Planner<'a> {
         self.plan.risks.extend(copy.risks(table));
         self.plan.tables.push(copy);
         Ok(())
+    }
+
+    /// A new table gets `conditional_only` after its rows. An existing one keeps its options.
+    fn plan_conditional_only(&mut self, table: &Table, existing: Option<&Table>, into: &TableName) {
+        let alter = format!("ALTER TABLE {into} WITH conditional_only = true");
+        let object = format!("conditional_only of table {into}");
+        match existing {
+            Some(existing) if existing.is_conditional_only => {
+                self.plan
+                    .risks
+                    .push(SchemaError::ConditionalOnly { table: into.clone() }.to_string());
+                self.plan.conditional_only.push(into.clone());
+            }
+            _ if !table.is_conditional_only => {}
+            Some(_) => {
+                let why = format!("the table exists; after the import, run {alter}");
+                self.plan.script.leave_out(&object, &why);
+            }
+            None => self.plan.after_rows.attempt(object, alter),
+        }
     }
 
     /// Returns the columns that `ttl()` refuses. Cassandra before version 5 and ScyllaDB refuse it

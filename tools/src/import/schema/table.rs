@@ -38,6 +38,8 @@ pub(super) struct Table {
     /// The names of the extensions, such as ScyllaDB's `cdc`.
     pub(super) extensions: Vec<String>,
     pub(super) flags: BTreeSet<String>,
+    /// It is not among `options`, because the new table must accept the import's plain writes.
+    pub(super) is_conditional_only: bool,
 }
 
 /// A row of `system_schema.columns`.

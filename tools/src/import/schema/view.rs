@@ -53,7 +53,7 @@ impl View {
             return plan.script.leave_out(&object, "another view or table has its name");
         }
         let comment = self.table.options.get("comment").map(|text| format!("comment = {text}"));
-        plan.views.attempt(object, self.create(into, comment));
+        plan.after_rows.attempt(object, self.create(into, comment));
     }
 
     fn create(&self, base: &TableName, option: Option<String>) -> String {

@@ -47,9 +47,7 @@ fn invalid_statements_are_refused_in_every_mode() {
             "UPDATE x SET s = 1 WHERE k = 1 AND c = 1 IF s = 1".into(),
             "modifies only static columns",
         ),
-        (batch(&[CREATE, "DELETE FROM x WHERE k = 2"]), "cannot span multiple partitions"),
         (batch(&["DELETE FROM x WHERE k IN (1, 2)", CREATE]), "IN on the partition key"),
-        (batch(&["INSERT INTO t (k) VALUES (1)", CREATE]), "cannot span multiple tables"),
         (batch(&[CREATE, &format!("{SET} IF EXISTS")]), "Cannot mix IF EXISTS and IF NOT EXISTS"),
         (
             batch(&[CREATE, &format!("{SET} IF w = 1")]),
