@@ -80,10 +80,11 @@ impl ConditionalBinder {
         statement: &Modification,
         values: &BoundValues<'_>,
         request: &BindContext<'_>,
-        mut changes: ChangesOp,
     ) -> Result<Plan, PlanError> {
+        let level = statement.target().using.write_level(request.consistency)?;
+        let mut changes = ChangesOp::new(level, request);
         statement.change(values, &Self::context(request), &mut changes)?;
-        let mut binder = Self::new(ChangesOp::new(changes.level(), request));
+        let mut binder = Self::new(ChangesOp::new(level, request));
         binder.add_conditions(statement, values)?.changes = changes;
         binder.finish(request)
     }

@@ -5,7 +5,6 @@ use types::Consistency;
 
 use super::bind::BoundValues;
 use super::changes::ChangesOp;
-use super::conditional_bind::ConditionalBinder;
 use super::context::BindContext;
 use super::delete::DeletePlan;
 use super::error::{CounterError, PlanError};
@@ -76,7 +75,7 @@ impl Modification {
         }
     }
 
-    /// Plans the statement for execution outside a batch.
+    /// Plans a statement without a condition for execution outside a batch.
     pub(super) fn bind(
         &self,
         values: &BoundValues<'_>,
@@ -85,9 +84,6 @@ impl Modification {
         let target = self.target();
         let level = target.using.write_level(request.consistency)?;
         let mut changes = ChangesOp::new(level, request);
-        if target.is_conditional() {
-            return ConditionalBinder::bind_alone(self, values, request, changes);
-        }
         target.allow_plain_write()?;
         self.change(values, request, &mut changes)?;
         if changes.is_empty() {

@@ -13,6 +13,7 @@ use super::bind::{BoundValues, Markers};
 use super::catalog::{PrepareContext, Source};
 use super::change_stream::ChangeSelect;
 use super::check;
+use super::conditional_bind::ConditionalBinder;
 use super::context::BindContext;
 use super::ddl::Definition;
 use super::delete::DeletePlan;
@@ -344,6 +345,9 @@ impl Prepared {
             Kind::ChangeStream(select) => select.bind(&values, request).map(Plan::ReadChanges),
             Kind::System(select) => Ok(select.bind(&values, request)?.into()),
             Kind::Describe(describe) => Ok(Plan::Rows(describe.bind(request)?)),
+            Kind::Modify(modification) if modification.target().is_conditional() => {
+                ConditionalBinder::bind_alone(modification, &values, request)
+            }
             Kind::Modify(modification) => modification.bind(&values, request),
             Kind::Batch(batch) => batch.bind(&values, request),
         }
