@@ -1,6 +1,7 @@
 //! One `starling serve` process with its data directory, its log and an optional power-cut disk.
 
 use std::fs::{self, File};
+use std::io::ErrorKind;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
@@ -238,7 +239,11 @@ impl Node {
     /// Removes the data directory of a node that does not run.
     pub fn empty(&self) -> Result<()> {
         ensure!(self.process.is_none(), "{} is still running", self.plan.address);
-        Ok(fs::remove_dir_all(self.data_dir())?)
+        match fs::remove_dir_all(self.data_dir()) {
+            // The directory of a power disk is a mount point, so only its contents are gone.
+            Err(error) if self.disk.is_some() && error.kind() == ErrorKind::ResourceBusy => Ok(()),
+            removed => Ok(removed?),
+        }
     }
 
     /// Waits until the node is ready.

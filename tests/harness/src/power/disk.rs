@@ -4,7 +4,7 @@
 //! ```text
 //! fsync, fdatasync of a file     makes its data and length durable, but not its directory entry
 //! fsync of a directory           makes its entries durable, but not the files' data
-//! create, rename, unlink         visible at once, durable after the next fsync of the directory
+//! create, link, rename, unlink   visible at once, durable after the next fsync of the directory
 //! ```
 //!
 //! Invariant: directory changes become durable in order, and a rename is atomic. File data becomes
@@ -115,6 +115,21 @@ impl Disk {
         self.nodes.insert(number, node);
         self.change(parent, vec![(name.to_owned(), Some(number))])?;
         Ok(number)
+    }
+
+    /// Gives a file one more name.
+    pub(super) fn link(&mut self, number: u64, parent: u64, name: &OsStr) -> Result<(), Errno> {
+        self.file(number)?;
+        if self.names(parent)?.contains_key(name) {
+            return Err(Errno::EXIST);
+        }
+        self.change(parent, vec![(name.to_owned(), Some(number))])
+    }
+
+    /// The number of visible directory entries of an inode.
+    pub(super) fn link_count(&self, number: u64) -> usize {
+        let directories = self.nodes.keys().filter_map(|node| self.names(*node).ok());
+        directories.flat_map(Names::values).filter(|named| **named == number).count()
     }
 
     /// Removes a file's directory entry.

@@ -131,7 +131,8 @@ impl Server {
             crtime: SystemTime::UNIX_EPOCH,
             kind,
             perm,
-            nlink: 1,
+            // The kernel does not link a file whose count is 0. The root has no entry.
+            nlink: u32::try_from(disk.link_count(number).max(1)).unwrap_or(u32::MAX),
             uid: 0,
             gid: 0,
             rdev: 0,
@@ -238,6 +239,17 @@ impl Filesystem for Server {
                 let (generation, flags) = (Generation(0), FopenFlags::empty());
                 reply.created(&FOR_EVER, &attributes, generation, FileHandle(0), flags);
             }
+            Err(error) => reply.error(error),
+        }
+    }
+
+    fn link(&self, _: &Request, ino: INodeNo, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
+        let linked = self.0.run(|disk| {
+            disk.link(ino.0, parent.0, name)?;
+            Self::attributes(disk, ino.0)
+        });
+        match linked {
+            Ok(attributes) => reply.entry(&FOR_EVER, &attributes, Generation(0)),
             Err(error) => reply.error(error),
         }
     }

@@ -138,3 +138,18 @@ fn directories_are_made_renamed_and_removed_with_what_lies_in_them() {
     disk.sync(ROOT).unwrap();
     assert_eq!(disk.nodes.len(), 1, "nothing but the root is left");
 }
+
+#[test]
+fn a_linked_file_outlives_its_first_name() {
+    let mut disk = Disk::default();
+    let number = write(&mut disk, "first", b"bytes");
+    disk.sync(number).unwrap();
+    disk.link(number, ROOT, name("second")).unwrap();
+    assert_eq!(disk.link(number, ROOT, name("second")), Err(Errno::EXIST));
+    assert_eq!(disk.link_count(number), 2);
+    disk.unlink(ROOT, name("first")).unwrap();
+    disk.sync(ROOT).unwrap();
+    cut(&mut disk);
+    assert_eq!(disk.link_count(number), 1);
+    assert_eq!(read(&mut disk, "second").unwrap(), b"bytes");
+}
