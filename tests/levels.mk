@@ -40,6 +40,7 @@ MAIN_PATHS := \
     sql::language_scripts_pass_on_siblings \
     sql::scripts_return \
     tables::after_truncate \
+    transactions::statements::every_coordinator_transfers \
     typed_rows::siblings_are_read \
     undo::dropped::each_statement_is_undone \
     undo::page::a_backup_returns

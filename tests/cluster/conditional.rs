@@ -17,11 +17,11 @@ use harness::cluster::Builder;
 use harness::cql::simple_keyspace;
 
 /// The conflict modes. Each is also the name of a keyspace whose tables have that mode.
-const MODES: [&str; 3] = ["siblings", "lww", "merge"];
+pub(crate) const MODES: [&str; 3] = ["siblings", "lww", "merge"];
 
 /// Starts a cluster with a keyspace for each mode, and creates the tables in each of them. A table
 /// is given as `name (columns)`.
-fn start(builder: Builder, modes: &[&str], tables: &[&str]) -> Result<Cluster> {
+pub(crate) fn start(builder: Builder, modes: &[&str], tables: &[&str]) -> Result<Cluster> {
     let cluster = builder.start()?;
     let factor = cluster.nodes().len().min(3);
     for mode in modes {

@@ -49,6 +49,7 @@ mod shell;
 mod siblings;
 mod sql;
 mod tables;
+mod transactions;
 mod typed_rows;
 mod types;
 mod undo;

@@ -2,21 +2,22 @@
 //! paused, cut off in one direction and lose power.
 //!
 //! A run has one conflict mode, and a round has each fault once. `make prove-conditional` raises
-//! `CONDITIONAL_RUNS`, `CONDITIONAL_ROUNDS` and `CONDITIONAL_PAUSE_S`.
+//! `CONDITIONAL_RUNS`, `CONDITIONAL_ROUNDS` and `CONDITIONAL_PAUSE_S`. The last two also size the
+//! test of transactions in `transfers`.
 
 mod counter;
 mod cut_link;
 mod guarded;
+mod inject;
+mod transfers;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread::sleep;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use futures::future::try_join_all;
-use harness::proxy::Condition;
-use harness::{Cluster, Tear, TestRng, wait};
+use harness::{Cluster, TestRng, wait};
 use tokio::runtime::Runtime;
 use tokio::task::JoinSet;
 
@@ -31,7 +32,6 @@ const SESSIONS: usize = 3;
 const REQUEST_LIMIT: Duration = Duration::from_secs(3);
 /// How long the clients may take to make progress again.
 const PROGRESS_LIMIT: Duration = Duration::from_mins(1);
-const CUT: Duration = Duration::from_secs(3);
 
 #[test]
 fn no_value_or_token_is_won_twice_under_kills_pauses_cuts_and_power_cuts() -> Result<()> {
@@ -76,6 +76,16 @@ fn run(mode: &str, rng: &mut TestRng) -> Result<()> {
     cluster.finish()
 }
 
+fn rounds() -> Result<usize> {
+    wait::count_of("CONDITIONAL_ROUNDS", 1)
+}
+
+fn longest_pause_s() -> Result<usize> {
+    let seconds = wait::count_of("CONDITIONAL_PAUSE_S", 3)?;
+    ensure!(seconds > 0, "CONDITIONAL_PAUSE_S is 0");
+    Ok(seconds)
+}
+
 struct Faults<'a> {
     cluster: &'a mut Cluster,
     counter: &'a Counter,
@@ -86,19 +96,21 @@ struct Faults<'a> {
 impl Faults<'_> {
     /// In the first round every fault hits the counter's proposer, and the pause is the longest.
     fn inject(&mut self, proposer: usize) -> Result<()> {
-        let longest_pause_s = wait::count_of("CONDITIONAL_PAUSE_S", 3)?;
-        ensure!(longest_pause_s > 0, "CONDITIONAL_PAUSE_S is 0");
+        let longest_pause_s = longest_pause_s()?;
         self.wait_recovered()?;
-        for round in 0..wait::count_of("CONDITIONAL_ROUNDS", 1)? {
+        for round in 0..rounds()? {
             let (victim, pause_s) = match round {
                 0 => (proposer, longest_pause_s),
                 _ => (self.rng.below(3), 1 + self.rng.below(longest_pause_s)),
             };
             self.kill(proposer)?;
-            self.pause(victim, Duration::from_secs(pause_s.try_into()?))?;
-            self.cut_one_way(victim)?;
+            inject::pause(self.cluster, victim, pause_s)?;
+            self.wait_recovered()?;
+            inject::cut_one_way(self.cluster, self.rng, victim);
+            self.wait_recovered()?;
             let without_power = if round % 2 == 0 { &[0, 1, 2][..] } else { &[victim] };
-            self.cut_power(without_power)?;
+            inject::cut_power(self.cluster, self.rng, without_power)?;
+            self.wait_recovered()?;
         }
         Ok(())
     }
@@ -107,36 +119,6 @@ impl Faults<'_> {
         self.cluster.node(proposer).kill()?;
         let took = self.counter.time_to_next_answer(PROGRESS_LIMIT)?;
         eprintln!("killed the proposer, node {proposer}: the next answer came after {took:.2?}");
-        self.wait_recovered()
-    }
-
-    fn pause(&mut self, node: usize, time: Duration) -> Result<()> {
-        eprintln!("pausing node {node} for {time:?}");
-        self.cluster.node(node).pause()?;
-        sleep(time);
-        self.cluster.node(node).resume()?;
-        self.wait_recovered()
-    }
-
-    /// Drops what a node sends to, or receives from, one or both of the others.
-    fn cut_one_way(&mut self, node: usize) -> Result<()> {
-        let is_outgoing = self.rng.below(2) == 0;
-        for other in (1..=1 + self.rng.below(2)).map(|offset| (node + offset) % 3) {
-            let (from, to) = if is_outgoing { (node, other) } else { (other, node) };
-            eprintln!("cutting the link from node {from} to node {to}");
-            self.cluster.links().set(from, to, &Condition::cut());
-        }
-        sleep(CUT);
-        self.cluster.links().heal();
-        self.wait_recovered()
-    }
-
-    fn cut_power(&mut self, nodes: &[usize]) -> Result<()> {
-        eprintln!("cutting the power of the nodes {nodes:?}");
-        for node in nodes {
-            self.cluster.node(*node).lose_power(*self.rng.of_these(&[Tear::Clean, Tear::Torn]))?;
-        }
-        nodes.iter().try_for_each(|node| self.cluster.node(*node).restore_power())?;
         self.wait_recovered()
     }
 

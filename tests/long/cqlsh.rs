@@ -216,3 +216,25 @@ fn cqlsh_copies_user_defined_types_vectors_and_static_columns() -> Result<()> {
     assert_eq!(cqlsh.run(node, all)?, before);
     cluster.finish()
 }
+
+#[test]
+fn cqlsh_prints_the_outcome_of_a_transaction() -> Result<()> {
+    let cluster = Cluster::builder("cqlsh-transaction").start_app(&[
+        "CREATE TABLE app.accounts (name text PRIMARY KEY, balance int)",
+        "CREATE TABLE app.transfers (id int PRIMARY KEY, done boolean)",
+        "INSERT INTO app.accounts (name, balance) VALUES ('ann', 30) IF NOT EXISTS",
+        "INSERT INTO app.accounts (name, balance) VALUES ('bob', 0) IF NOT EXISTS",
+    ])?;
+    let transfer = "BEGIN BATCH
+        UPDATE app.accounts SET balance = balance - 30 WHERE name = 'ann' IF balance >= 30;
+        UPDATE app.accounts SET balance = balance + 30 WHERE name = 'bob' IF EXISTS;
+        INSERT INTO app.transfers (id, done) VALUES (1, true) IF NOT EXISTS;
+    APPLY BATCH;";
+    let cqlsh = Cqlsh::new()?;
+    for row in ["True|", "False|[0,2]"] {
+        let shown = cqlsh.run(cluster.addresses()[0], transfer)?.replace(' ', "");
+        ensure!(shown.contains("[applied]|[failed]") && shown.contains(row), "{shown}");
+    }
+    cluster.expect_rows("SELECT name, balance FROM app.accounts", ["ann | 0", "bob | 30"])?;
+    cluster.finish()
+}

@@ -4,7 +4,8 @@
 //! round        a few operations, one of them a backup, and then a checkpoint
 //! operation    what an operator does (`operations`), often during a fault (`faults`);
 //!              it also undoes mistakes (`undo`) and erases values (`erasure`)
-//! load         bursts, a trickle and silence (`load`), on the tables of `tables`
+//! load         bursts, a trickle and silence (`load`), on the tables of `tables`;
+//!              two clients transfer money in transactions (`harness::bank`)
 //! checkpoint   every replica equals the model, and so does the restored backup (`checks`)
 //! ```
 //!

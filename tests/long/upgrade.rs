@@ -11,6 +11,7 @@ mod mixed;
 mod rollback;
 mod rolling;
 mod secure;
+mod transactions;
 mod waits;
 
 use std::fs;

@@ -5,6 +5,7 @@
 //! tests/*.rs --> Cluster --> Node: a child process, a data directory and a log
 //!            \-> Client: one connection to one node, so a test chooses its coordinator
 //!            \-> Writers: clients that keep writing while a test injects faults
+//!            \-> bank: clients that transfer money in transactions, and the checks of their tables
 //!            \-> python, scylla: unmodified drivers
 //!            \-> cassandra: a real Cassandra node, as the source of an import
 //!            \-> terminal: an interactive shell
@@ -24,6 +25,7 @@
 pub mod address_map;
 pub mod admin;
 mod advice;
+pub mod bank;
 pub mod browser;
 pub mod cassandra;
 pub mod changes;

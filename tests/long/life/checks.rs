@@ -41,6 +41,7 @@ pub(super) fn after_operation(cluster: &mut Cluster, load: &Load) -> Result<()> 
 pub(super) fn checkpoint(cluster: &mut Cluster, load: &Load, backup: &Backup) -> Result<()> {
     let nodes: Vec<_> = cluster.running().map(Node::address).collect();
     let began = wait::now();
+    load.bank.check(cluster).context("in the bank")?;
     restore_keyspace(nodes[0], backup)?;
     check_restored(nodes[0], load, backup).context("in the restored backup")?;
     eprintln!("         the backup is checked after {:.1?}", began.elapsed());
@@ -117,6 +118,7 @@ pub(super) fn check_restored(node: IpAddr, load: &Load, backup: &Backup) -> Resu
     retry(|| {
         load.contended.read_all(&mut Client::connect(node)?, "restored", level, &backup.contended)
     })?;
+    load.bank.check_keyspace(node, "restored", backup.transfers)?;
     load.check()?;
     define(node, &["DROP KEYSPACE IF EXISTS restored".to_owned()])
 }

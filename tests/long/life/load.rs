@@ -9,6 +9,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
+use harness::bank::Bank;
 use harness::changes::Consumer;
 use harness::checkers::WriteOutcome;
 use harness::checkers::refusals::fate;
@@ -24,7 +25,10 @@ use super::operations::define;
 use super::tables::{GROUPS, PARTITIONS, Query, ROWS, Table, Usage, keys_of, tick};
 use crate::contended;
 
-const CLIENTS: usize = 6;
+const CLIENTS: usize = 8;
+
+/// The first clients only use the bank, so that the faults interrupt some transactions.
+const BANK_CLIENTS: usize = 2;
 
 /// The pause of each client in a trickle.
 const PAUSE: Duration = Duration::from_millis(60);
@@ -40,6 +44,7 @@ pub(super) struct Load {
     pub(super) tables: Vec<Table>,
     /// The tables whose checkers also know which concurrent writes must survive as siblings.
     pub(super) contended: contended::Load,
+    pub(super) bank: Bank,
     consumer: Mutex<Consumer>,
     /// The values of the followed table that were acknowledged, and those that had an event.
     published: Mutex<BTreeSet<i64>>,
@@ -96,6 +101,7 @@ impl Load {
         let tables = Table::all(random);
         cluster.define(contended::DEFINITIONS)?;
         tables.iter().try_for_each(|table| define(node.address(), &table.definitions()))?;
+        let bank = Bank::open(cluster, BANK_CLIENTS, random)?;
         let mut client = node.client()?;
         let mut consumer = Consumer::new("", "v");
         let mut never_succeeded = BTreeSet::new();
@@ -119,6 +125,7 @@ impl Load {
         Ok(Self {
             tables,
             contended: contended::Load::new(cluster.addresses(), random),
+            bank,
             consumer: Mutex::new(consumer),
             published: Mutex::default(),
             delivered: Mutex::default(),
@@ -176,7 +183,11 @@ impl Load {
     }
 
     pub(super) fn never_succeeded(&self) -> Vec<String> {
-        self.never_succeeded.lock().iter().map(|(table, it)| format!("{it:?} of {table}")).collect()
+        let requests = self.never_succeeded.lock();
+        let requests = requests.iter().map(|(table, it)| format!("{it:?} of {table}"));
+        let bank = [("a transfer", self.bank.answered()), ("an audit", self.bank.audits())];
+        let bank = bank.into_iter().filter(|(_, count)| *count == 0);
+        requests.chain(bank.map(|(name, _)| name.to_owned())).collect()
     }
 
     fn written_tables(&self) -> impl Iterator<Item = &Table> {
@@ -186,7 +197,12 @@ impl Load {
     fn step(&self, writer: &mut Writer<'_>) {
         let random = &mut *self.randoms[writer.number].lock();
         let Some(table) = self.wait_for_turn(random) else { return };
-        if writer.number == 0 {
+        if writer.number < BANK_CLIENTS {
+            if let Err(error) = self.bank.step(writer) {
+                self.violation.lock().get_or_insert(error.context("a client of the bank"));
+                thread::sleep(PAUSE);
+            }
+        } else if writer.number == BANK_CLIENTS {
             // One client sends only logged batches, so that the faults interrupt some.
             let table = random.of_these(&self.tables);
             if requests(table).contains(&Request::LoggedBatch) {

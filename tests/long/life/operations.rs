@@ -108,6 +108,8 @@ pub(super) struct Backup {
     _directory: TempDir,
     pub(super) taken_us: Range<i64>,
     pub(super) contended: ExpectedRows,
+    /// The number of transfers that were answered before it began.
+    pub(super) transfers: usize,
 }
 
 pub(super) struct Operator<'a> {
@@ -349,13 +351,14 @@ impl Backup {
         let url = object_store.map(|store| format!("file://{}", store.display()));
         let archive = format!("{path}/backup.tar");
         let began_us = tick();
+        let transfers = load.bank.answered();
         let contended = load.contended.expected_after(|| match &url {
             Some(url) => command(node, &["backup", "--to", url, "--keep", "2"]),
             None => write_archive(node, &archive),
         })?;
         let source = url.map_or(archive, |url| format!("--from={url}"));
         let source = vec![source, format!("--work-dir={path}")];
-        Ok(Self { source, _directory: directory, taken_us: began_us..tick(), contended })
+        Ok(Self { source, _directory: directory, taken_us: began_us..tick(), contended, transfers })
     }
 
     /// The path of the archive, or the option that names the object store.

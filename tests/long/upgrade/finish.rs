@@ -162,7 +162,7 @@ fn expect_old_format(node: &Node) -> Result<()> {
     Ok(())
 }
 
-fn wait_finished(cluster: &Cluster) -> Result<()> {
+pub(super) fn wait_finished(cluster: &Cluster) -> Result<()> {
     settle("the upgrade to finish", || {
         for node in 0..3 {
             let status = cluster.command(node, &["status"])?;
