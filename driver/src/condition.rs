@@ -3,7 +3,8 @@
 //! The response to PREPARE does not say whether a statement is conditional. `IF` is a reserved
 //! word, so a write has a condition if that word occurs outside of quotes and comments.
 
-const WRITE_VERBS: [&str; 4] = ["INSERT", "UPDATE", "DELETE", "BEGIN"];
+/// `CHECK` writes nothing, but the nodes execute it like a conditional write.
+const WRITE_VERBS: [&str; 5] = ["INSERT", "UPDATE", "DELETE", "CHECK", "BEGIN"];
 
 /// With these, even a query of one CQL partition can read far more rows than it returns.
 const SCAN_WORDS: [&str; 8] = ["COUNT", "SUM", "AVG", "MIN", "MAX", "GROUP", "FILTERING", "ANN"];
@@ -125,6 +126,8 @@ mod tests {
             "/* a */ -- b\n update t SET v = 1 WHERE k = 1 IF v = 0",
             "DELETE FROM \"it's\" WHERE k = $$'$$ IF EXISTS",
             "BEGIN BATCH DELETE FROM t WHERE k = 1 IF EXISTS; APPLY BATCH",
+            "check t WHERE k = 1 IF v = 0",
+            "BEGIN BATCH DELETE FROM t WHERE k = 1; CHECK u WHERE k = 2 IF EXISTS; APPLY BATCH",
         ] {
             assert!(is_conditional(text), "{text}");
             assert!(!Request::from(text).idempotent().is_idempotent, "{text}");

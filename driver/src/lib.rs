@@ -15,7 +15,7 @@
 //! [`TableRef::changes`] follows the change stream of a table.
 //!
 //! [`Answer::applied`] tells whether a statement with `IF` was applied. [`Session::locks`] provides
-//! leases with fencing tokens.
+//! leases with fencing tokens. [`Session::transact`] changes several rows atomically.
 //!
 //! A secured cluster needs [`Builder::user`] and [`Builder::tls`], with the Cargo feature `tls`.
 //!
@@ -118,8 +118,8 @@ pub use schema::{ConflictMode, KeyColumn, Schema, Table};
 pub use session::{Builder, Pages, Session};
 pub use stream::RowStream;
 pub use table::{
-    Change, ChangePosition, ChangesRef, Event, EventKind, Latest, RangeRef, Removal, RowRef,
-    TableError, TableRef, TypedRow,
+    Change, ChangePosition, ChangesRef, Event, EventKind, Latest, Outcome, RangeRef, Removal,
+    RowRef, TableError, TableRef, Transact, TransactOnce, Transaction, TypedRow,
 };
 #[cfg(feature = "tls")]
 pub use tls::{Tls, TlsError, TlsFailure};

@@ -19,6 +19,14 @@ pub enum ConflictMode {
     Merge,
 }
 
+/// The options of a table that the metadata of `scylla` lacks.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct ConflictOptions {
+    pub(crate) mode: ConflictMode,
+    pub(crate) has_sloppy_quorum: bool,
+    pub(crate) is_conditional_only: bool,
+}
+
 impl Session {
     /// Asks a node for a table's conflict mode. Returns `None` if there is no such table.
     ///
@@ -37,30 +45,38 @@ impl Session {
         keyspace: &str,
         table: &str,
     ) -> Result<Option<ConflictMode>, ExecuteError> {
-        Ok(self.conflict_options(keyspace, table).await?.map(|(mode, _)| mode))
+        Ok(self.conflict_options(keyspace, table).await?.map(|options| options.mode))
     }
 
-    /// Asks a node for a table's conflict mode, and whether it has a sloppy quorum.
+    /// Asks a node for a table's options. Returns `None` if there is no such table.
     pub(crate) async fn conflict_options(
         &self,
         keyspace: &str,
         table: &str,
-    ) -> Result<Option<(ConflictMode, bool)>, ExecuteError> {
+    ) -> Result<Option<ConflictOptions>, ExecuteError> {
         let [keyspace, table] = [keyspace, table].map(|name| Value::Text(name.to_owned()));
+        // An older node would refuse the name of a column that it lacks.
         let select = format!(
-            "SELECT conflict, sloppy_quorum FROM system_views.tables \
+            "SELECT * FROM system_views.tables \
              WHERE keyspace_name = {keyspace} AND table_name = {table}"
         );
         let answer = self.execute(Request::from(select).idempotent()).await?;
         let Some(row) = answer.rows.first() else { return Ok(None) };
-        let name = String::from_utf8_lossy(row.raw(0).map_or(&[][..], |name| &name[..]));
+        let Ok(Some(Value::Text(name))) = row.find("conflict") else {
+            return Err(ExecuteError::malformed("the table has no conflict mode"));
+        };
         let mode = match &*name {
             "siblings" => ConflictMode::Siblings,
             "lww" => ConflictMode::Lww,
             "merge" => ConflictMode::Merge,
             _ => return Err(ExecuteError::malformed(format!("unknown conflict mode {name:?}"))),
         };
-        Ok(Some((mode, row.value(1) == Ok(Some(Value::Boolean(true))))))
+        let is_set = |option| row.find(option) == Ok(Some(Value::Boolean(true)));
+        Ok(Some(ConflictOptions {
+            mode,
+            has_sloppy_quorum: is_set("sloppy_quorum"),
+            is_conditional_only: is_set("conditional_only"),
+        }))
     }
 
     /// Returns the names of a table's counters in alphabetical order, from the cached schema.

@@ -27,6 +27,7 @@ mod range;
 mod rules;
 mod shape;
 mod statements;
+mod transact;
 
 use scylla::deserialize::row::DeserializeRow;
 use scylla::serialize::row::SerializeRow;
@@ -39,6 +40,7 @@ pub(crate) use place::full_name;
 pub use range::RangeRef;
 pub(crate) use shape::short_name;
 pub(crate) use statements::{Statement, StatementCache, quote};
+pub use transact::{Outcome, Transact, TransactOnce, Transaction};
 
 /// A Rust type that a row can be read into and written from: one that derives
 /// [`DeserializeRow`](macro@crate::DeserializeRow) and [`SerializeRow`](macro@crate::SerializeRow).

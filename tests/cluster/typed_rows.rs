@@ -8,6 +8,7 @@ mod ranges;
 mod rediscovery;
 mod refusals;
 mod stalls;
+mod transactions;
 
 use std::collections::BTreeSet;
 use std::process::Command;

@@ -9,6 +9,10 @@ use super::{ExecuteError, ServerErrorKind};
 /// What the message of `Unavailable` contains if the cluster has too few members for the level.
 const NEVER_MET: &str = "can never be met";
 
+/// What the message of a `WriteTimeout` contains if a conditional statement has taken effect. Its
+/// write type is then `SIMPLE` or `BATCH`, but [`ServerErrorKind`] has no write types.
+const COMMITTED: [&str; 2] = ["the statement was applied", "the transaction is committed"];
+
 impl ExecuteError {
     /// Returns the last node that was tried, if known.
     ///
@@ -102,6 +106,13 @@ impl ExecuteError {
         matches!(self, Self::Server(error)
             if matches!(error.kind, ServerErrorKind::Unavailable { .. })
                 && error.message.contains(NEVER_MET))
+    }
+
+    /// Whether a conditional statement or a transaction has taken effect despite this error.
+    pub(crate) fn is_committed(&self) -> bool {
+        matches!(self, Self::Server(error)
+            if matches!(error.kind, ServerErrorKind::WriteTimeout { .. })
+                && COMMITTED.iter().any(|words| error.message.contains(words)))
     }
 
     fn kind(&self) -> Option<&ServerErrorKind> {

@@ -2,10 +2,14 @@
 //!
 //! This module has the one read and the one retried write. `change` computes an edit, `expiry` and
 //! `renewal` decide when its values expire, and `whole` writes and deletes whole rows.
+//! `draft` and `commit` write with conditions, for transactions and for `conditional_only`.
 
 mod attempts;
 mod change;
+mod commit;
 mod conditional;
+mod conditional_only;
+mod draft;
 mod expiry;
 mod layout;
 mod lww;
@@ -22,6 +26,8 @@ use scylla::serialize::row::SerializeRow;
 use types::Consistency;
 
 use self::attempts::{Attempts, Repetition};
+pub(super) use self::commit::{IdRow, Verdict};
+pub(super) use self::draft::Draft;
 pub(super) use self::layout::Layout;
 use self::layout::StoredRow;
 use self::write::Write;
@@ -164,7 +170,7 @@ impl<'s> RowEditor<'s> {
                         ..StoredRow::default()
                     });
                 }
-                if !is_sloppy && !self.is_lww() {
+                if !is_sloppy && !self.is_lww() && level != Some(Consistency::Serial) {
                     refusal.message.push_str(SLOPPY_HINT);
                 }
             }

@@ -1,5 +1,7 @@
 //! Why a typed row could not be read or written.
 
+use std::time::Duration;
+
 use crate::{ExecuteError, IncrementError};
 
 /// Why an operation on a typed row failed.
@@ -167,6 +169,39 @@ pub enum TableError {
         /// Why the renewal has failed.
         source: Box<TableError>,
     },
+    /// Another client has changed a row between its read and the conditional write. Nothing was
+    /// written. This error is transient.
+    #[error(
+        "another client has changed a row of {table}, so nothing was written: call again, or use \
+         Session::transact, which repeats its function"
+    )]
+    Contended {
+        /// The table. For a transaction, it is the first of its tables.
+        table: String,
+    },
+    /// No attempt of a transaction has succeeded within its timeout. This call has written nothing.
+    #[error("the transaction was not applied within {timeout:?}: {}", last_cause(source))]
+    TimedOut {
+        /// The timeout.
+        timeout: Duration,
+        /// Why the last attempt has failed.
+        source: Box<TableError>,
+    },
+    /// A transaction may have been applied, or may still be.
+    #[error(
+        "the outcome of the transaction is unknown, and it is safe to repeat only with the same id \
+         in once(): {source}"
+    )]
+    OutcomeUnknown {
+        /// Why the driver could not find out.
+        source: Box<TableError>,
+    },
+    /// The id of a transaction is stored with `done = false`, so it never will be applied.
+    #[error("{table} records that the transaction with this id was given up: use a new id")]
+    IdRefused {
+        /// The table of ids.
+        table: String,
+    },
     /// The driver never returns this error. It exists for programs that name it.
     #[error("writing {table}: the write is stored, but may have lost to an earlier one: {why}")]
     Unconfirmed {
@@ -181,6 +216,16 @@ pub enum TableError {
 fn lives_on(source: &ExecuteError) -> &'static str {
     let says_so = matches!(source, ExecuteError::Server(error) if error.kind.counts().is_some());
     if source.may_have_applied() && !says_so { "; the write may have been applied" } else { "" }
+}
+
+/// Omits the advice of [`TableError::Contended`], which does not suit a transaction.
+fn last_cause(source: &TableError) -> String {
+    match source {
+        TableError::Contended { .. } => "other clients keep changing its rows".to_owned(),
+        // Such an attempt has been ruled out since.
+        source if source.may_have_applied() => "its last attempt got no result".to_owned(),
+        source => source.to_string(),
+    }
 }
 
 impl TableError {
@@ -203,7 +248,9 @@ impl TableError {
             Self::Write { source, .. } => source.may_have_applied(),
             Self::Increment { source, .. } => source.may_have_applied(),
             Self::Value { was_written, .. } => *was_written,
-            Self::NotRenewed { .. } | Self::Unconfirmed { .. } => true,
+            Self::NotRenewed { .. } | Self::OutcomeUnknown { .. } | Self::Unconfirmed { .. } => {
+                true
+            }
             _ => false,
         }
     }
@@ -237,7 +284,7 @@ impl TableError {
     /// assert!(!TableError::NoTable { table: "shop.carts".to_owned() }.is_passing());
     /// ```
     pub fn is_passing(&self) -> bool {
-        matches!(self, Self::Unavailable { .. })
+        matches!(self, Self::Unavailable { .. } | Self::Contended { .. } | Self::TimedOut { .. })
             || self.execute_error().is_some_and(ExecuteError::is_passing)
     }
 
@@ -260,6 +307,7 @@ impl TableError {
             | Self::Write { source, .. }
             | Self::Position { source, .. } => Some(source),
             Self::Increment { source, .. } => Some(source.execute_error()),
+            Self::OutcomeUnknown { source } => source.execute_error(),
             _ => None,
         }
     }
@@ -267,8 +315,6 @@ impl TableError {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
     use crate::{ServerError, ServerErrorKind};
 

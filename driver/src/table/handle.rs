@@ -205,6 +205,9 @@ impl<K: SerializeRow> RowRef<'_, K> {
     /// All columns of the type are written, with the handle's TTL or else the table's default. Use
     /// [`RowRef::change`] to edit a part of a row.
     ///
+    /// A table with `conditional_only` takes only the empty context, and the write then replaces
+    /// the current values.
+    ///
     /// ```no_run
     /// use starling_driver::{DeserializeRow, SerializeRow, Session, TableError};
     ///
@@ -233,7 +236,8 @@ impl<K: SerializeRow> RowRef<'_, K> {
     }
 
     /// Deletes the versions covered by `seen`. The empty context, which a sloppy read can return,
-    /// is refused. The exception is a last-write-wins table, which has no other.
+    /// is refused. The exception is a last-write-wins table, which has no other. A table with
+    /// `conditional_only` refuses every other context: use [`RowRef::delete_all`] there.
     ///
     /// ```no_run
     /// use starling_driver::{Context, Session};
@@ -305,6 +309,9 @@ impl<K: SerializeRow> RowRef<'_, K> {
     ///   the type lacks one of them, or if it edits only static columns with siblings.
     /// - After a read that was [sloppy](TableRef::sloppy) or needed stand-ins, it fails unless it
     ///   only adds to sets or appends to lists.
+    /// - In a table with `conditional_only`, it writes only if the values that it has read are
+    ///   unchanged. Otherwise it fails with [`TableError::Contended`]. [`Session::transact`] calls
+    ///   its function again instead.
     ///
     /// # Errors
     /// Transient errors are retried, and a write of unknown outcome is repeated where that is safe.

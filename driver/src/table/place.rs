@@ -74,6 +74,20 @@ impl<'s> RowAccess<'s> {
         })
     }
 
+    /// Returns access to the same row at another level, without options, rules or a causal session.
+    pub(super) fn detached(&self, level: Consistency) -> Self {
+        Self {
+            session: self.session,
+            statements: Arc::clone(&self.statements),
+            level: Some(level),
+            options: WriteOptions::default(),
+            rules: Rules::default(),
+            key: self.key.clone(),
+            seen: RowGuard::nothing(),
+            coordinator: Mutex::default(),
+        }
+    }
+
     /// Adds to a counter exactly once.
     ///
     /// A causal session sends its latest context, so the context that it gets back covers both the

@@ -81,6 +81,11 @@ impl Shape {
         self.all.iter().any(|(column, kind)| column == name && is_counter(kind))
     }
 
+    /// Whether the table has any counter.
+    pub(super) fn has_counters(&self) -> bool {
+        self.all.iter().any(|(_, kind)| is_counter(kind))
+    }
+
     /// Whether the type maps all non-key columns.
     pub(super) fn is_whole(&self) -> bool {
         self.regular().count() + self.key.len() == self.all.len()

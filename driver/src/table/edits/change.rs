@@ -25,6 +25,9 @@ impl RowEditor<'_> {
         change: impl FnOnce(&mut T) -> R,
     ) -> Result<Versions<T>, TableError> {
         self.check_change::<T>(since)?;
+        if self.layout.is_conditional_only {
+            return Box::pin(self.change_if_unchanged(since, change)).await;
+        }
         let selectors = snapshot::expiry_selectors(&self.layout);
         let mut stored = self.fetch(since, self.row.level, &selectors).await?;
         if stored.is_incomplete && self.row.options.ttl_s.is_some() {
@@ -81,7 +84,7 @@ impl RowEditor<'_> {
     }
 
     /// Applies `change` to the merged row. Returns the result, and what to write.
-    fn edit<T: TypedRow, R>(
+    pub(super) fn edit<T: TypedRow, R>(
         &self,
         stored: &StoredRow,
         change: impl FnOnce(&mut T) -> R,

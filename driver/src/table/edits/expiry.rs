@@ -143,7 +143,7 @@ impl RowEditor<'_> {
     }
 
     /// Returns the expiry that the handle's TTL asks for.
-    fn wanted_expiry(&self, stored: &StoredRow) -> Result<Option<Expiry>, TableError> {
+    pub(super) fn wanted_expiry(&self, stored: &StoredRow) -> Result<Option<Expiry>, TableError> {
         let Some(ttl_s) = self.row.options.ttl_s else { return Ok(None) };
         let no_time = || self.row.unreadable::<()>("the result has no time".to_owned(), false);
         let now_ms = snapshot::now_ms(stored).ok_or_else(no_time)?;

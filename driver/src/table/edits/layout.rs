@@ -17,6 +17,7 @@ use types::{CqlType, ValueError, collection};
 use super::Attempts;
 use super::terms::MappedColumn;
 use crate::kind::{counters_as_bigints, is_counter, known};
+use crate::schema::ConflictOptions;
 use crate::stream::decode_cells;
 use crate::table::cells::{Cells, cells};
 use crate::table::shape::Shape;
@@ -26,6 +27,7 @@ use crate::{Answer, ConflictMode, Context, Row, Session, TableError, TypedRow, V
 
 /// How many columns precede the type's columns.
 const BEFORE: usize = 2;
+const SELECTED_BEFORE: &str = "context(), sibling_count()";
 
 /// Occurs in a node's warning that a read has needed stand-ins, and in no other.
 const STAND_IN: &str = " stand-in";
@@ -35,6 +37,7 @@ const STAND_IN: &str = " stand-in";
 pub(in crate::table) struct Layout {
     pub(in crate::table) mode: ConflictMode,
     has_sloppy_quorum: bool,
+    pub(super) is_conditional_only: bool,
     pub(super) columns: Vec<MappedColumn>,
     /// The names of all static columns, if the type maps one.
     pub(super) statics: Vec<String>,
@@ -96,7 +99,7 @@ impl Layout {
 
     fn new<T: TypedRow>(
         shape: &Shape,
-        (mode, has_sloppy_quorum): (ConflictMode, bool),
+        ConflictOptions { mode, has_sloppy_quorum, is_conditional_only }: ConflictOptions,
         metadata: &Arc<ClusterState>,
     ) -> Result<Self, String> {
         let as_bigints = counters_as_bigints(&shape.named).filter(|_| !fits::<T>(&shape.named));
@@ -126,7 +129,7 @@ impl Layout {
                 kind,
             });
         }
-        let mut selectors = vec!["context(), sibling_count()".to_owned()];
+        let mut selectors = vec![SELECTED_BEFORE.to_owned()];
         selectors.extend(columns.iter().map(|column| quote(&column.name)));
         let plain_selectors = selectors.join(", ");
         let mut inspected = Vec::new();
@@ -151,12 +154,28 @@ impl Layout {
             plain_selectors,
             inspecting_selectors: selectors.join(", "),
             has_sloppy_quorum,
+            is_conditional_only,
             columns,
             inspected,
             decoded_as,
             encoded_as,
             metadata: Arc::downgrade(metadata),
         })
+    }
+
+    /// Returns the layout of a type that maps no column.
+    pub(super) fn without_columns(&self) -> Self {
+        Self {
+            columns: Vec::new(),
+            statics: Vec::new(),
+            plain_selectors: SELECTED_BEFORE.to_owned(),
+            inspecting_selectors: SELECTED_BEFORE.to_owned(),
+            inspected: Vec::new(),
+            decoded_as: Vec::new(),
+            encoded_as: Vec::new(),
+            metadata: Weak::new(),
+            ..*self
+        }
     }
 
     pub(in crate::table) fn selectors(&self, reads_hidden: bool) -> &str {
@@ -294,11 +313,11 @@ pub(super) fn number(cell: Option<&Bytes>) -> Option<i64> {
     cell?.first_chunk::<8>().copied().map(i64::from_be_bytes)
 }
 
-/// Asks for a table's conflict mode and sloppy quorum, which the metadata of `scylla` lacks.
+/// Asks for a table's options, and retries transient errors.
 async fn conflict_options(
     session: &Session,
     statements: &Statements,
-) -> Result<(ConflictMode, bool), TableError> {
+) -> Result<ConflictOptions, TableError> {
     let table = || statements.table.clone();
     let name = statements.shape.key[0].table_spec();
     let mut attempts = Attempts::new();

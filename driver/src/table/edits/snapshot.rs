@@ -70,6 +70,17 @@ impl RowEditor<'_> {
         level: Option<Consistency>,
     ) -> Result<Snapshot, TableError> {
         let columns = self.current_columns(is_static).await?;
+        self.snapshot_of(columns, is_static, since, level).await
+    }
+
+    /// Like [`Self::snapshot`], with these columns.
+    pub(super) async fn snapshot_of(
+        &mut self,
+        columns: Vec<(String, CqlType)>,
+        is_static: bool,
+        since: Option<&Context>,
+        level: Option<Consistency>,
+    ) -> Result<Snapshot, TableError> {
         let mut selectors = CLOCK_SELECTORS.map(str::to_owned).to_vec();
         selectors.extend(columns.iter().flat_map(|(name, _)| column_selectors(name)));
         let row = self.fetch(since, level, &selectors).await?;
@@ -100,6 +111,15 @@ impl RowEditor<'_> {
         let session = self.row.session;
         let refreshed = Box::pin(session.remembered().refresh_if_outdated(session)).await;
         refreshed.map_err(|error| self.row.read_failed(error))?;
+        self.known_columns(is_static)
+    }
+
+    /// Like [`Self::current_columns`], from the session's metadata.
+    pub(super) fn known_columns(
+        &self,
+        is_static: bool,
+    ) -> Result<Vec<(String, CqlType)>, TableError> {
+        let session = self.row.session;
         let wanted = if is_static { ColumnKind::Static } else { ColumnKind::Regular };
         let columns = |table: &metadata::Table| -> Option<Vec<_>> {
             if table.columns.values().any(|column| is_counter(&column.typ)) {

@@ -3,7 +3,6 @@
 use super::terms::Term;
 use super::write::Using;
 use super::{Repetition, RowEditor};
-use crate::kind::is_counter;
 use crate::table::cells::{Cells, cells};
 use crate::{ConflictMode, Context, Removal, TableError, TypedRow, Versions};
 
@@ -18,6 +17,9 @@ impl RowEditor<'_> {
             return Err(self.row.refused("the context is empty: read the row without sloppy()"));
         }
         let cells = self.writable_cells(value)?;
+        if self.layout.is_conditional_only {
+            return Box::pin(self.write_with_condition(value, cells, seen)).await;
+        }
         let is_whole = self.row.statements.shape.is_whole();
         let mut using = self.replacing(seen).await?;
         // Without the clause, a siblings table refuses an UPDATE of a live row.
@@ -55,13 +57,16 @@ impl RowEditor<'_> {
         mut self,
         seen: Option<&Context>,
     ) -> Result<Removal, TableError> {
+        // A failed sloppy read and a blank field of a web form both give the empty context.
+        if seen.is_some_and(Context::is_nothing) && !self.is_lww() {
+            return Err(self.row.refused(
+                "the context is empty: read the row without sloppy(), or use delete_all()",
+            ));
+        }
+        if self.layout.is_conditional_only {
+            return Box::pin(self.delete_with_condition(seen)).await;
+        }
         let using = match seen {
-            // A failed sloppy read and a blank field of a web form both give the empty context.
-            Some(seen) if seen.is_nothing() && !self.is_lww() => {
-                return Err(self.row.refused(
-                    "the context is empty: read the row without sloppy(), or use delete_all()",
-                ));
-            }
             Some(seen) => self.replacing(seen).await?,
             None => self.replacing(&Context::nothing()).await?,
         };
@@ -71,8 +76,7 @@ impl RowEditor<'_> {
             return Ok(Removal { context: Context::nothing(), left: 0 });
         }
         // Counters ignore contexts, so a repetition would erase the increments made in between.
-        let has_counter =
-            self.row.statements.shape.other_columns().any(|(_, kind)| is_counter(kind));
+        let has_counter = self.row.statements.shape.has_counters();
         let is_repeatable = !has_counter && seen.is_some() && !self.layout.is_strict_merge();
         let repetition = if is_repeatable { Repetition::Unchanged } else { Repetition::Never };
         let answer = self.send(self.returning(deletion), repetition).await?;
@@ -94,7 +98,7 @@ impl RowEditor<'_> {
     }
 
     /// Serializes a value, which must have this row's key and no counter.
-    fn writable_cells<T: TypedRow>(&self, value: &T) -> Result<Cells, TableError> {
+    pub(super) fn writable_cells<T: TypedRow>(&self, value: &T) -> Result<Cells, TableError> {
         if let Some(counter) = self.layout.columns.iter().find(|column| column.is_counter) {
             let name = &counter.name;
             let why = format!("only increment() changes the counter {name}: omit its field");

@@ -28,6 +28,15 @@ pub(super) enum Expiry {
 #[derive(Debug, Clone, Default)]
 pub(super) struct Using(Vec<(&'static str, Option<Bytes>)>);
 
+/// What an IF clause requires of a row.
+#[derive(Clone, Copy)]
+pub(super) enum Test<'a> {
+    Exists,
+    NotExists,
+    /// At least one column, with its value.
+    Values(&'a [(&'a str, Option<Bytes>)]),
+}
+
 impl Using {
     /// The empty context is sent as null, with which a write replaces nothing.
     pub(super) fn context(context: &Context) -> Self {
@@ -68,7 +77,26 @@ impl Write {
         Self { text, values: values.collect::<Cells>().into() }
     }
 
-    /// Combines writes to one CQL partition, which are then applied atomically.
+    fn followed_by(mut self, text: &str, values: Cells) -> Self {
+        self.text.push_str(text);
+        self.values.0.extend(Values::from(values).0);
+        self
+    }
+
+    fn provided(self, test: Test<'_>) -> Self {
+        match test {
+            Test::Exists => self.followed_by(" IF EXISTS", Vec::new()),
+            Test::NotExists => self.followed_by(" IF NOT EXISTS", Vec::new()),
+            Test::Values(columns) => {
+                let tests: Vec<_> = columns.iter().map(|(name, _)| quote(name) + " = ?").collect();
+                let values = columns.iter().map(|(_, value)| value.clone()).collect();
+                self.followed_by(&format!(" IF {}", tests.join(" AND ")), values)
+            }
+        }
+    }
+
+    /// Combines writes. They are applied atomically if they are in one CQL partition, or if one of
+    /// them has a condition.
     pub(super) fn batch(mut writes: Vec<Self>) -> Self {
         if writes.len() == 1 {
             return writes.remove(0);
@@ -95,6 +123,13 @@ impl RowEditor<'_> {
         let table = &self.row.statements.quoted_table;
         let text = format!("INSERT INTO {table} ({}) VALUES ({markers}){using}", names.join(", "));
         Write::new(text, self.row.key_values().take(key.len()).chain(values).chain(attributes))
+    }
+
+    /// Like [`Self::insert`], but only if the row is missing.
+    pub(super) fn insert_new(&self, columns: Vec<(&str, Option<Bytes>)>, using: Using) -> Write {
+        let insert = self.insert(false, columns, Using::default());
+        let (using, attributes) = using.clause();
+        insert.followed_by(&format!(" IF NOT EXISTS{using}"), attributes)
     }
 
     /// The first bind value is that of the first attribute.
@@ -128,18 +163,21 @@ impl RowEditor<'_> {
     pub(super) fn condition(&self, is_static: bool, columns: &[(&str, Option<Bytes>)]) -> Write {
         let Some((first, _)) = columns.first() else {
             // The row is only a marker, which the INSERT writes again.
-            let deletion = self.deletion(Using::default());
-            return Write { text: deletion.text + " IF EXISTS", ..deletion };
+            return self.deletion(Using::default()).provided(Test::Exists);
         };
         let mut write = self.update(is_static, [(*first, &Term::Assign(None))], Using::default());
         write.values.0[0] = Cell::Unset;
-        let tests: Vec<_> = columns.iter().map(|(name, _)| quote(name) + " = ?").collect();
-        let values = columns.iter().map(|(_, value)| value.clone().map_or(Cell::Null, Cell::Value));
-        write.values.0.extend(values);
-        Write { text: format!("{} IF {}", write.text, tests.join(" AND ")), ..write }
+        write.provided(Test::Values(columns))
     }
 
-    fn key_columns(&self, is_static: bool) -> &[ColumnSpec<'static>] {
+    /// Returns the statement that tests the row, or its static columns, without writing.
+    pub(super) fn check(&self, is_static: bool, test: Test<'_>) -> Write {
+        let key = self.key_columns(is_static);
+        let text = format!("CHECK {} WHERE {}", self.row.statements.quoted_table, relations(key));
+        Write::new(text, self.row.key_values().take(key.len())).provided(test)
+    }
+
+    pub(super) fn key_columns(&self, is_static: bool) -> &[ColumnSpec<'static>] {
         let shape = &self.row.statements.shape;
         if is_static { &shape.key[..shape.partition_len] } else { &shape.key }
     }
