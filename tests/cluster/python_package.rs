@@ -116,6 +116,21 @@ fn a_write_whose_response_is_lost_is_applied_once() -> Result<()> {
 }
 
 #[test]
+fn transactions_are_serializable_in_every_conflict_mode() -> Result<()> {
+    run_class("package_transactions.py", "Transactions")
+}
+
+#[test]
+fn a_transaction_with_an_id_applies_once() -> Result<()> {
+    run_class("package_transactions.py", "Repetitions")
+}
+
+#[test]
+fn coroutines_run_and_cancel_transactions() -> Result<()> {
+    run_class_on(3, python::DRIVER, "package_transactions.py", "Coroutines")
+}
+
+#[test]
 fn the_manuals_settings_make_cassandra_driver_repeat_no_write() -> Result<()> {
     run_class_on(2, python::DRIVER, "advised_settings.py", "Heartbeats")
 }

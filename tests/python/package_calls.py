@@ -36,11 +36,12 @@ class Item:
 
 
 class Outage:
-    """A proxy that records all requests. `fault` chooses what happens to each prepared statement
+    """A proxy that records all messages. `fault` chooses what happens to each prepared statement
     that has a key like `<7>`."""
 
     def __init__(self):
         self.requests = []
+        self.responses = []
         self.statements = {}
         self.held = []
         self.fault = lambda _cql: None
@@ -79,6 +80,7 @@ class Outage:
 
     def pass_responses(self, client, node, preparing, writing):
         for header, body in frames(node, client):
+            self.responses.append(body)
             if cql := preparing.pop(header[2:4], None):
                 self.statements[body[6:22]] = cql
                 if self.fault(cql) == "unprepared":
@@ -374,4 +376,5 @@ class Blocking(unittest.TestCase):
             hasty.execute(f"INSERT INTO {name} (k, n) VALUES (?, ?)", ["a", 1])
 
 
-main()
+if __name__ == "__main__":
+    main()

@@ -57,7 +57,7 @@ def in_child(function):
 def serving(example, command):
     """Runs an example in a web server, whose command ends with the listener's descriptor."""
     source = Path(shutil.copy(EXAMPLES / f"{example}.py", "."))
-    check.assertLess(len(source.read_text().splitlines()), 150)
+    check.assertLess(len(source.read_text().splitlines()), 200)
     with socket.create_server((NODES[0], 0)) as listener:
         hosts = {f"{example.upper()}_HOSTS": f"{NODES[0]}:9042"}
         server = subprocess.Popen(
@@ -79,14 +79,14 @@ class Customer:
         self.address = address
         self.name = name
 
-    def send(self, action, form, status=303):
+    def send(self, action, form, *statuses):
         with contextlib.closing(HTTPConnection(*self.address)) as http:
             headers = {"Content-Type": "application/x-www-form-urlencoded"}
             body = urlencode(form, doseq=True)
             http.request("POST" if action else "GET", f"/{self.name}/{action}", body, headers)
             response = http.getresponse()
             page = response.read().decode()
-        check.assertEqual(response.status, status, page)
+        check.assertIn(response.status, statuses or [303], page)
         check.assertNotIn("<script>", page)
         return page
 
@@ -128,6 +128,29 @@ def use_the_forms(customer, db):
         check.assertEqual(customer.form()["shown"], ["tea"])
     [order] = db.table("webshop.orders").find()
     check.assertEqual((order.items, order.address), ({"tea"}, "south"))
+    check.assertEqual(db.table("webshop.accounts").get(customer.name).balance, 95)
+
+
+def compete_for_the_stock(address, db, pool):
+    """Three customers click twice for two cakes. The loser is not charged, and takes no bun."""
+    stock, accounts = db.table("webshop.stock"), db.table("webshop.accounts")
+    stock.put("cake", units=2)
+    customers = [Customer(address, f"buyer{number}") for number in range(3)]
+    for customer in customers:
+        customer.add("cake")
+        customer.add("bun")
+        customer.send("address", customer.form() | {"address": "north"})
+    forms = [(customer, customer.form()) for customer in customers]
+    clicks = [pool.submit(it.send, "checkout", form, 200, 409) for it, form in forms for _ in "ab"]
+    pages = [click.result() for click in clicks]
+    for notice in "Thank you", "already placed", "run out of cake":
+        check.assertEqual(sum(notice in page for page in pages), 2, notice)
+    check.assertEqual([row.units for row in stock.get_many(["cake", "bun"])], [0, 8])
+    for customer in customers:
+        orders = [*db.table("webshop.orders").range(customer.name)]
+        account = accounts.get(customer.name)
+        outcome = len(orders), account and account.balance, customer.form()["shown"]
+        check.assertIn(outcome, [(1, 90, []), (0, None, ["bun", "cake"])])
 
 
 def shop():
@@ -135,6 +158,7 @@ def shop():
     db = starling.connect(NODES[0], **TIMEOUTS)
     with db, serving("shop", gunicorn) as address, ThreadPoolExecutor(4) as pool:
         use_the_forms(Customer(address, "forms"), db)
+        compete_for_the_stock(address, db, pool)
         customers = [Customer(address, f"c{number}") for number in range(40)]
 
         def add(*items):

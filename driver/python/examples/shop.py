@@ -1,5 +1,7 @@
 """A web shop whose carts stay writable while nodes are down, and lose no edit.
 
+Its checkout is a transaction, which reserves the stock, charges the customer and stores the order.
+
 Start the playground, Compose or the test container, and then:
 
     pip install ./driver/python flask gunicorn
@@ -23,7 +25,13 @@ TABLES = [
     """CREATE TABLE IF NOT EXISTS webshop.carts (who text PRIMARY KEY, items set<text>,
        address text) WITH conflict = 'merge' AND sloppy_quorum = true""",
     """CREATE TABLE IF NOT EXISTS webshop.orders (who text, id uuid, items set<text>,
-       address text, PRIMARY KEY (who, id)) WITH conflict = 'merge'""",
+       address text, PRIMARY KEY (who, id)) WITH conditional_only = true""",
+    """CREATE TABLE IF NOT EXISTS webshop.stock (item text PRIMARY KEY, units int)
+       WITH conditional_only = true""",
+    """CREATE TABLE IF NOT EXISTS webshop.accounts (who text PRIMARY KEY, balance int)
+       WITH conditional_only = true""",
+    """CREATE TABLE IF NOT EXISTS webshop.checkouts (who text, id uuid, done boolean,
+       PRIMARY KEY ((who, id))) WITH conditional_only = true""",
 ]
 
 PAGE = """<!doctype html><title>Shop</title><h1>The cart of {{ who }}</h1><p>{{ notice }}</p>
@@ -42,6 +50,13 @@ PAGE = """<!doctype html><title>Shop</title><h1>The cart of {{ who }}</h1><p>{{ 
 
 OR = "  or  "  # No saved address has two spaces in a row.
 INCOMPLETE = "Some of our servers are down, so your cart may be incomplete."
+# The shop has no catalog and no bank, so all items and all new customers are alike.
+PRICE, FIRST_UNITS, FIRST_BALANCE = 5, 10, 100
+ITEMS_MAX = 29  # A transaction covers 32 partitions, and a checkout needs three besides the items.
+
+
+class Declined(Exception):
+    """Ends a checkout without any write. Its message is for the customer."""
 
 
 @dataclasses.dataclass
@@ -66,6 +81,8 @@ for statement in TABLES:
 # The rule shows concurrent addresses side by side, until the customer saves one.
 carts = db.table("webshop.carts", Cart, address=lambda values: OR.join(sorted(set(values))))
 orders = db.table("webshop.orders", Order)
+stock, accounts = db.table("webshop.stock"), db.table("webshop.accounts")
+checkouts = db.table("webshop.checkouts")
 
 
 @app.get("/")
@@ -112,16 +129,37 @@ def save_address(who: str) -> Response:
 
 @app.post("/<who>/checkout")
 def checkout(who: str) -> Response:
-    # The form names the order, so sending it twice orders once.
     order = request.form.get("order", type=uuid.UUID) or abort(400)
+    shown = set(request.form.getlist("shown")), field("address")
     cart, context = carts.read(who)
-    if orders.get((who, order)):
+
+    def place(tx: starling.Transaction) -> None:
+        if not (cart and cart.items and cart.address) or OR in cart.address:
+            raise Declined("Add an item, and save one address.")
+        if (cart.items, cart.address) != shown:
+            raise Declined("The cart has changed. Please check it.")
+        if len(cart.items) > ITEMS_MAX:
+            raise Declined(f"An order can have at most {ITEMS_MAX} items.")
+        for item in cart.items:
+            units = row.units if (row := tx.get(stock, item)) else FIRST_UNITS
+            if units < 1:
+                raise Declined(f"We have run out of {item}.")
+            tx.put(stock, item, units=units - 1)
+        balance = row.balance if (row := tx.get(accounts, who)) else FIRST_BALANCE
+        if balance < (total := PRICE * len(cart.items)):
+            raise Declined(f"The order costs {total}, but your balance is {balance}.")
+        tx.put(accounts, who, balance=balance - total)
+        tx.put(orders, Order(who, cart.items, cart.address, order))
+
+    try:
+        # The form names the order, so sending it twice orders and charges once.
+        db.transact(place, once=(checkouts, (who, order)), timeout=15)
+    except starling.AlreadyApplied:
         return show(who, f"You have already placed order {order}. Please check the cart."), 409
-    if not (cart and cart.items and cart.address) or OR in cart.address:
-        return show(who, "Add an item, and save one address."), 409
-    if cart.items != set(request.form.getlist("shown")) or cart.address != field("address"):
-        return show(who, "The cart has changed. Please check it."), 409
-    orders.put(Order(who, cart.items, cart.address, order))
+    except starling.Refused:
+        return show(who, "The order has failed, and you were not charged. Please try again."), 409
+    except Declined as reason:
+        return show(who, str(reason)), 409
     carts.delete(who, context=context)  # Later additions stay.
     return show(who, f"Thank you. Your order is {order}.")
 

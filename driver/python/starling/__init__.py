@@ -12,6 +12,7 @@ from ._changes import Page
 from ._classes import Column
 from ._database import Database, connect, wrap
 from ._errors import (
+    AlreadyApplied,
     Conflict,
     Error,
     InvalidContext,
@@ -23,13 +24,16 @@ from ._errors import (
     OutcomeUnknown,
     PermissionDenied,
     PositionLost,
+    Refused,
     Unavailable,
 )
 from ._lock import Lease
 from ._table import Table, TypedTable
+from ._transaction import Transaction
 from ._values import CausalSet, Reading, Row, Rule, newest, union
 
 __all__ = [
+    "AlreadyApplied",
     "CausalSet",
     "Column",
     "Conflict",
@@ -47,9 +51,11 @@ __all__ = [
     "PermissionDenied",
     "PositionLost",
     "Reading",
+    "Refused",
     "Row",
     "Rule",
     "Table",
+    "Transaction",
     "TypedTable",
     "Unavailable",
     "aio",

@@ -49,7 +49,7 @@ def needs_no_read(reader: Reader) -> bool:
     model = reader.model
     assert isinstance(model, ClassModel)
     is_plain = CausalSet not in reader.rules.values() and not model.omits_nested_fields
-    return is_plain and reader.schema.mode == "lww"
+    return is_plain and reader.schema.mode == "lww" and not reader.schema.is_conditional_only
 
 
 def write_batches(reader: Reader, rows: Iterable[dict[str, Any]], ttl: int | None) -> int:

@@ -1,9 +1,9 @@
-"""Connecting, and the entry points to tables, locks and statements."""
+"""Connecting, and the entry points to tables, transactions, locks and statements."""
 
 import math
 import os
 import ssl
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager
 from typing import Any, overload
 
@@ -11,11 +11,13 @@ from cassandra.auth import PlainTextAuthProvider
 from cassandra.cluster import Session
 from cassandra.policies import ExponentialReconnectionPolicy
 
+from ._commit import Commit
 from ._connection import Connection, contact_point, open_session
 from ._lock import DEFAULT_KEYSPACE, Claim, Lease
 from ._reader import Reader
 from ._requests import Client, Request
-from ._table import Table, TypedTable, open_table
+from ._table import BaseTable, Table, TypedTable, open_table
+from ._transaction import Transaction, operation_id
 from ._values import Row, Rule, T
 
 
@@ -40,6 +42,26 @@ class Database(AbstractContextManager["Database"]):
         Without a class, they are `Row`s. Each rule merges the concurrent values of one column.
         """
         return open_table(Reader(self._client, name, cls, rules))
+
+    def transact(
+        self,
+        function: Callable[[Transaction], T],
+        /,
+        *,
+        once: tuple[BaseTable[Any], Any] | None = None,
+        timeout: float = 30,
+    ) -> T:
+        """Calls `function(tx)`, writes all its edits or none, and returns its result.
+
+        If another client has changed a row that it has read, the function is called again, so it
+        must have no other effects. After `timeout` seconds of that, `Unavailable` is raised.
+
+        `once` is a table with a column `done boolean`, and a key that names this operation. It
+        makes the call safe to repeat: a later call raises `AlreadyApplied`, or `Refused` if the
+        operation was given up. Without it, a lost response raises `OutcomeUnknown`.
+        """
+        commit = Commit[T](self._client, timeout, operation_id(once))
+        return commit.run(lambda plan: Transaction(plan)._run(function))
 
     def lock(
         self,

@@ -40,6 +40,14 @@ class Assignments:
         return f"SET {text}", [value for *_, value in self.terms]
 
 
+def assigning(columns: Mapping[str, Any]) -> Callable[[Row], None]:
+    return lambda row: vars(row).update(columns)
+
+
+def editable_row(schema: Schema, row: Row) -> Row:
+    return Row(**{column: editable(schema.kinds[column], row[column]) for column in row})
+
+
 class Edit:
     """A row before and after an edit. Refuses an edit that a write would drop."""
 
@@ -47,7 +55,7 @@ class Edit:
         self.schema = schema
         self._method = method
         self.old = old
-        self.row = row = Row(**{c: editable(schema.kinds[c], old[c]) for c in old})
+        self.row = row = editable_row(schema, old)
         result = function(row)
         if result is not row and (isinstance(result, Row) or hasattr(result, "__await__")):
             raise TypeError("the function must change the row in place, and must not be async")

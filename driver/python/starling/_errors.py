@@ -30,6 +30,14 @@ class InvalidContext(NotApplied, ValueError):
     """The context has expired, is damaged, or belongs to another row. Read the row again."""
 
 
+class Refused(NotApplied):
+    """The operation with this `once` id was given up, and never applies. Use a new id."""
+
+
+class AlreadyApplied(Error):
+    """The operation with this `once` id has been applied, and its result is not available."""
+
+
 class OutcomeUnknown(Error):
     """The write may have been applied. Repeating the call may apply it twice."""
 

@@ -21,6 +21,8 @@ Editor = Callable[[Any], object]
 class Model:
     """The model of an untyped table, which converts nothing."""
 
+    cls: Any = None
+
     def by_column(self, arguments: dict[str, T]) -> dict[str, T]:
         """Replaces the names of fields in keyword arguments with those of their columns."""
         return arguments
@@ -48,6 +50,10 @@ class Model:
     def editor(self, function: Editor) -> Editor:
         """Turns the application's edit into the edit of a row."""
         return function
+
+    def tracked(self, row: Row) -> tuple[Any, Callable[[], None]]:
+        """Returns what the application edits, and a function that copies its edits to the row."""
+        return row, lambda: None
 
     def merge(self, rule: Rule, column: str, versions: list[Row], values: list[Any]) -> Any:
         return merge(rule, values)
@@ -176,12 +182,21 @@ class ClassModel(Model):
 
     def editor(self, function: Editor) -> Editor:
         def edit(row: Row) -> object:
-            item = self.decode(row)
-            tracked = {name: self._track(item, name) for name in self.fields}
-            before = {name: self.fields[name].form(it) for name, it in tracked.items()}
+            item, copy_edits = self.tracked(row)
             result = function(item)
             if isinstance(result, self.cls) and result is not item:
                 raise TypeError("the function must change the object in place")
+            copy_edits()
+            return None if result is item else result
+
+        return edit
+
+    def tracked(self, row: Row) -> tuple[Any, Callable[[], None]]:
+        item = self.decode(row)
+        tracked = {name: self._track(item, name) for name in self.fields}
+        before = {name: self.fields[name].form(it) for name, it in tracked.items()}
+
+        def copy_edits() -> None:
             self._class.check(item)
             for name, field in self.fields.items():
                 value = getattr(item, field.name)
@@ -193,9 +208,8 @@ class ClassModel(Model):
                 sets = [it for it in (tracked[name], value) if isinstance(it, EditedSet)]
                 if old and value and (added := [x for it in sets for x in it.added if x in value]):
                     row[name] = _added_again(row[name], self._encode(name, added, old), old)
-            return None if result is item else result
 
-        return edit
+        return item, copy_edits
 
     def merge(self, rule: Rule, column: str, versions: list[Row], values: list[Any]) -> Any:
         if rule in (CausalSet, newest, union):

@@ -62,8 +62,8 @@ class StoredRow(NamedTuple):
     """When each sibling expires, which is `math.inf` for a permanent one."""
     now_ms: int = 0
     """The coordinator's time. The client's own clock may be wrong."""
-    cells: Sequence[Any] = ()
-    """The values of the newest version, before any rule has seen them."""
+    siblings: Sequence[Sequence[Any]] = ()
+    """The values of each sibling, newest first, before any rule has seen them."""
     coordinator: Any = None
     """The node that has responded, and so is the least likely to stall the next request."""
     is_sloppy: bool = False
@@ -330,7 +330,7 @@ class Reader:
             write_times=times,
             expiries_ms=[sibling[-1] or math.inf for sibling in siblings],
             now_ms=extras["now", ""],
-            cells=siblings[0],
+            siblings=siblings,
         )
 
     def _check(self, column: str, rule: Rule) -> None:

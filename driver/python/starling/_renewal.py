@@ -33,7 +33,7 @@ def renewing_cells(
     replaced = {column for column, operation, _ in changes.terms if operation == " = ?"}
     using = f"USING TIMESTAMP ? AND {lifetime.attribute}"
     requests = []
-    for column, value in zip(schema.types, seen.cells, strict=False):
+    for column, value in zip(schema.types, seen.siblings[0], strict=False):
         if column in seen.write_times and column not in replaced:
             for operation, part, write_time in _cells(seen, column, value):
                 cql = f"UPDATE {schema.name} {using} SET {quote(column)}{operation} {where(key)}"
@@ -123,7 +123,7 @@ class ConditionalRenewal:
         key = self.key
         expiry_ms = max(self.expiry_ms, *seen.expiries_ms)
         row = self.reader.resolve(seen.versions)
-        shown = dict(zip(schema.types, seen.cells, strict=False))
+        shown = dict(zip(schema.types, seen.siblings[0], strict=False))
         # The write replaces hidden values too, so it has what the rules make of them.
         merged = {c: stored(row[c]) for c in schema.differing(row, seen.versions[:1])}
         changes = self._rebased(self.reader.resolve(first.versions), row)

@@ -23,6 +23,7 @@ class Schema:
     mode: str
     """The conflict mode, or `view`."""
     has_sloppy_quorum: bool
+    is_conditional_only: bool
     is_static: bool
     partition_key: list[str]
     key: list[str]
@@ -39,9 +40,13 @@ class Schema:
             return list(client.rows(Request(cql, name, "ONE")))
 
         table = quoted(name, ".")
-        options = select("conflict, sloppy_quorum FROM system_views.tables")
+        try:
+            options = select("conflict, sloppy_quorum, conditional_only FROM system_views.tables")
+        except InvalidStatement:  # No table can have the option while a node lacks its column.
+            rows = select("conflict, sloppy_quorum FROM system_views.tables")
+            options = [(*row, False) for row in rows]
         if not options and select("view_name FROM system_schema.views", "view"):
-            options = [("view", False)]
+            options = [("view", False, False)]
         selectors = "position, column_name, kind, type, clustering_order"
         columns = sorted(select(f"{selectors} FROM system_schema.columns"))
         if not options or not columns:
@@ -56,13 +61,11 @@ class Schema:
         if is_static and not others:
             raise ValueError(f"{table} has no static columns")
         key = partition_key if is_static else partition_key | clustering
-        mode, is_sloppy = options[0]
+        mode, is_sloppy, is_conditional_only = options[0]
         orders = {column: order for _, column, _, _, order in columns}
         is_descending = {c: orders[c] == "desc" for c in key if c in clustering}
-        types = key | others
-        schema = cls(
-            table, mode, is_sloppy, is_static, [*partition_key], [*key], types, is_descending
-        )
+        flags = is_sloppy, is_conditional_only, is_static
+        schema = cls(table, mode, *flags, [*partition_key], [*key], key | others, is_descending)
         schema._load_kinds(client)
         return schema
 

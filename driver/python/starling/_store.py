@@ -11,6 +11,7 @@ Invariant: an expiring row disappears as a whole.
 
 import math
 from dataclasses import dataclass
+from functools import partial
 from typing import Any
 
 from ._edit import Assignments, Edit
@@ -18,6 +19,7 @@ from ._errors import Unavailable
 from ._history import RowHistory
 from ._reader import Reader, StoredRow
 from ._renewal import ConditionalRenewal, renewing_cells
+from ._requests import Request
 from ._schema import quoted
 from ._values import CausalSet, stored, union
 from ._write import Lifetime, Write
@@ -35,6 +37,8 @@ class Options:
     """The columns that are written even if they are unchanged."""
     ttl: int | None
     is_typed: bool
+    planned: list[Request] | None = None
+    """Receives the statements, if they are for a batch that tests all values of the row."""
     has_earlier_context: bool = False
 
     def needs_schema(self, seen: StoredRow) -> bool:
@@ -69,6 +73,7 @@ def store(
     options: Options,
 ) -> None:
     schema = seen.schema
+    new_write = partial(Write, reader, key, seen, history, planned=options.planned)
     _refuse_if_incomplete(seen, edit, options)
     changes = edit.assignments(options.assigned | _disputed(reader, edit, seen))
     is_edited = bool(options.inserts or options.assigned or edit.columns)
@@ -76,13 +81,13 @@ def store(
     renewal_ms = options.renewal_ms(seen)
     # A permanent sibling makes the merged row permanent, so that `ttl` is only for the edit.
     if renewal_ms is not None and not (is_permanent and options.ttl and is_edited):
+        until = Lifetime.until(renewal_ms)
+        if schema.mode == "siblings" or options.planned is not None:
+            return new_write(until).insert(edit, schema.writable)
         if schema.mode == "merge":
             renewal = ConditionalRenewal(reader, key, history, edit, changes, renewal_ms)
             return renewal.run(seen, options.has_earlier_context)
-        until = Lifetime.until(renewal_ms)
-        write = Write(reader, key, seen, history, until)
-        if schema.mode == "siblings":
-            return write.insert(edit, schema.writable)
+        write = new_write(until)
         cells = renewing_cells(key, seen, changes, until)
         return write.update(edit, changes, not (cells or schema.is_static), beside=cells)
     if options.is_typed and not is_edited:
@@ -92,7 +97,7 @@ def store(
     if not has_own_ttl:
         lifetime = Lifetime.until(max(seen.expiries_ms))
         _warn_of_later_expiry(reader, seen, options, is_edited)
-    write = Write(reader, key, seen, history, lifetime)
+    write = new_write(lifetime)
     if schema.mode == "siblings" and seen.versions and has_own_ttl:
         # Merged siblings and unedited elements are not this call's values. They must not expire
         # earlier than they would have.
@@ -100,7 +105,7 @@ def store(
         if kept.terms:
             columns = [column for column, *_ in kept.terms]
             longest = reader.longest_ttl(key, columns, options.ttl or 1)
-            keeping = Write(reader, key, seen, history, Lifetime.of_ttl(longest))
+            keeping = new_write(Lifetime.of_ttl(longest))
             if not (changes.terms or options.inserts):
                 return keeping.update(edit, kept)
             # An UPDATE must set all columns in which the siblings differ.

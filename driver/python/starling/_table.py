@@ -1,7 +1,7 @@
 """The operations on a table.
 
 Invariant: a write carries the context of a read that returned all versions of the row, so it
-replaces only what was merged.
+replaces only what was merged. With `conditional_only`, it tests the values of that read instead.
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator
@@ -16,8 +16,9 @@ from ._batches import needs_no_read, write_batches
 from ._bulk import Prepared, read_all, write_all
 from ._calls import holding
 from ._changes import Page, follow, typed_page
-from ._edit import Edit
-from ._errors import Error, InvalidContext, InvalidRow, NotApplied
+from ._commit import Commit, Plan
+from ._edit import Edit, assigning
+from ._errors import Error, InvalidContext, InvalidRow, InvalidStatement, NotApplied
 from ._history import History, RowHistory
 from ._model import ClassModel, Editor
 from ._ranges import read_range
@@ -183,6 +184,9 @@ class BaseTable(Generic[R]):
         With the `context` of an earlier `read`, the write replaces only what that read has
         returned. Without `create`, a missing row gives `None`. That is no lock: a row that is
         deleted after the read still gets the edit.
+
+        In a table with `conditional_only`, the write applies only if the row is still as it was
+        read. Otherwise `edit` is called again, so concurrent calls of `row.n += 1` all count.
         """
         table = self.using(ttl=ttl, sloppy=sloppy)
         if table._is_sloppy and not create:
@@ -206,18 +210,21 @@ class BaseTable(Generic[R]):
     def delete(self, key: Any, *, context: str | None = None) -> None:
         """Deletes what a strict read finds, or what `context` covers. Concurrent writes stay."""
         schema = self._reader.schema
-        self._refuse_view()
-        if schema.is_static:
-            raise ValueError("delete() would remove the whole partition: update() them to None")
+        self._refuse_delete()
         bound = self._bind(key)
-        with self._turn(bound) as history:
-            if context is None:
+
+        def delete(history: RowHistory | None, plan: Plan | None) -> None:
+            if plan:
+                plan.delete(bound, plan.read(self._reader, bound))
+            elif context is None:
                 seen = self._read(bound, history, False, may_be_sloppy=False, purpose=Purpose.WRITE)
                 Write(self._reader, bound, seen, history).delete()
             elif covered := self._parse(context):
                 Write(self._reader, bound, StoredRow(schema, [], covered), history).delete()
             else:
                 log.warning("a delete in %s has an empty context, and removes nothing", schema.name)
+
+        self._modify(bound, context, delete)
 
     def increment(self, key: Any, /, **amounts: int) -> None:
         """Adds to counters exactly once. After `OutcomeUnknown`, it has counted at most once."""
@@ -262,10 +269,7 @@ class BaseTable(Generic[R]):
     def _assign(
         self, method: str, key: dict[str, Any], columns: dict[str, Any], context: str | None = None
     ) -> R:
-        def assign(row: Row) -> None:
-            vars(row).update(columns)
-
-        row: R = self._change(method, key, assign, columns, context)
+        row: R = self._change(method, key, assigning(columns), columns, context)
         return row
 
     def _change(
@@ -281,40 +285,81 @@ class BaseTable(Generic[R]):
         reader = self._reader
         self._refuse_view()
         covered = self._parse(context)
-        options = Options(method.startswith("put"), set(assigned), self._ttl, self._is_typed)
-        has_causal_set = CausalSet in reader.rules.values()
-        if self._ttl is not None and reader.schema.mode == "lww" and has_causal_set:
-            raise ValueError("ttl with a CausalSet needs a siblings table or a merge table")
-        with self._turn(key) as history:
+
+        def change(history: RowHistory | None, plan: Plan | None) -> Any:
+            options = self._options(method, assigned, plan)
             purpose = Purpose.WRITE if self._ttl is None or options.inserts else Purpose.RENEWAL
             read = partial(self._read, key, history, None, covered, create, purpose)
+            read = partial(plan.read, reader, key) if plan else read
             seen = read()
-            while options.needs_schema(seen) and reader.reload(seen.coordinator) != seen.schema:
+            while self._is_outdated(seen, options):
                 seen = read()
-            is_unknown = seen.is_sloppy and not seen.versions
             if not (create or seen.versions):
-                if is_unknown:
+                if seen.is_sloppy:
                     raise incomplete(seen, "it may exist")
                 return None
             # A sloppy read that has failed has no context. Its empty row must replace nothing.
             if context is not None and seen.context:
                 options.has_earlier_context = covered != seen.context
                 seen = seen._replace(context=covered)
-            old = reader.resolve(reader.versions_or_empty(seen, key), assigned)
-            try:
-                edit = Edit(seen.schema, old, function, method)
-                result = reader.model.decode_written(edit.row, edit.columns)
-            except InvalidRow as error:
-                if is_unknown and not options.inserts:
-                    raise incomplete(seen, str(error)) from error
-                if not (seen.versions or options.inserts):
-                    error.args = (f"{method}() found no row, which put() creates; {error}",)
-                raise
-            reader.model.refuse_clearing(seen.versions, old, edit.row, assigned)
+            edit, result = self._edit(method, key, seen, function, options)
             if options.inserts and context is None and seen.schema.mode == "siblings":
                 self._refuse_other_values(seen, edit, method, assigned)
             store(reader, key, seen, history, edit, options)
             return result
+
+        return self._modify(key, context, change)
+
+    def _modify(
+        self,
+        key: dict[str, Any],
+        context: str | None,
+        function: Callable[[RowHistory | None, Plan | None], T],
+    ) -> T:
+        """Runs a read and its write, with conditions if the table accepts no others."""
+        reader = self._reader
+        if not reader.schema.is_conditional_only:
+            try:
+                with self._turn(key) as history:
+                    return function(history, None)
+            except InvalidStatement as error:  # The option may be newer than the loaded schema.
+                if not ("conditional_only" in str(error) and reader.reload().is_conditional_only):
+                    raise
+        if self._is_sloppy or self._history or context is not None:
+            raise ValueError(
+                f"{reader.schema.name} has conditional_only = true, so a write cannot use sloppy, "
+                "causal or a context"
+            )
+        return Commit[T](self._client, self._client.retry_for).run(partial(function, None))
+
+    def _options(self, method: str, assigned: Collection[str], plan: Plan | None) -> Options:
+        has_causal_set = CausalSet in self._reader.rules.values()
+        if self._ttl is not None and self._reader.schema.mode == "lww" and has_causal_set:
+            raise ValueError("ttl with a CausalSet needs a siblings table or a merge table")
+        planned = plan.writes if plan else None
+        return Options(method.startswith("put"), set(assigned), self._ttl, self._is_typed, planned)
+
+    def _is_outdated(self, seen: StoredRow, options: Options) -> bool:
+        """Whether the write needs columns that the read did not know."""
+        return options.needs_schema(seen) and self._reader.reload(seen.coordinator) != seen.schema
+
+    def _edit(
+        self, method: str, key: dict[str, Any], seen: StoredRow, function: Editor, options: Options
+    ) -> tuple[Edit, Any]:
+        """Returns the edit of a row that was read, and what the application gets for its result."""
+        reader = self._reader
+        old = reader.resolve(reader.versions_or_empty(seen, key), options.assigned)
+        try:
+            edit = Edit(seen.schema, old, function, method)
+            result = reader.model.decode_written(edit.row, edit.columns)
+        except InvalidRow as error:
+            if not (seen.versions or options.inserts):
+                if seen.is_sloppy:
+                    raise incomplete(seen, str(error)) from error
+                error.args = (f"{method}() found no row, which put() creates; {error}",)
+            raise
+        reader.model.refuse_clearing(seen.versions, old, edit.row, options.assigned)
+        return edit, result
 
     def _refuse_other_values(
         self, seen: StoredRow, edit: Edit, method: str, assigned: Collection[str]
@@ -324,8 +369,10 @@ class BaseTable(Generic[R]):
         if columns := [column for column in differing if column in assigned]:
             problem = (
                 f"exists with other values in {quoted(columns)}, which {method}() would lose: "
-                "edit it with change(), or pass the context of read() to put()"
+                "edit it with change()"
             )
+            if not seen.schema.is_conditional_only:
+                problem += ", or pass the context of read() to put()"
             raise self._reader.conflict(seen.versions, columns, problem)
 
     def _bind(self, key: Any) -> dict[str, Any]:
@@ -391,6 +438,11 @@ class BaseTable(Generic[R]):
     def _refuse_view(self) -> None:
         if self._reader.schema.mode == "view":
             raise ValueError(f"{self._reader.schema.name} is a view: write to its base table")
+
+    def _refuse_delete(self) -> None:
+        self._refuse_view()
+        if self._reader.schema.is_static:
+            raise ValueError("delete() would remove the whole partition: update() them to None")
 
     def _refuse_causal(self, what: str) -> None:
         if self._history:

@@ -42,7 +42,8 @@ class Lifetime(NamedTuple):
 class Write:
     """One write of a row. `history` receives the row's new context.
 
-    Without a `lifetime`, its values get the table's default.
+    Without a `lifetime`, its values get the table's default. With `planned`, its statements are
+    added to that list for a batch with conditions, and are not sent.
     """
 
     def __init__(
@@ -52,6 +53,7 @@ class Write:
         seen: StoredRow,
         history: RowHistory | None,
         lifetime: Lifetime | None = None,
+        planned: list[Request] | None = None,
     ) -> None:
         self._client = reader.client.through(seen.coordinator)
         self._schema = seen.schema
@@ -60,11 +62,16 @@ class Write:
         self._history = history
         self._first: list[Request] = []
         self._is_lww = seen.schema.mode == "lww"
-        self._using = "USING TIMESTAMP ?" if self._is_lww else "USING CONTEXT ?"
-        self._options: list[Any] = [self._timestamp() if self._is_lww else seen.context]
+        self._planned = planned
+        using: dict[str, Any] = {}
+        if planned is None and self._is_lww:
+            using["TIMESTAMP ?"] = self._timestamp()
+        elif planned is None:
+            using["CONTEXT ?"] = seen.context
         if lifetime:
-            self._using += f" AND {lifetime.attribute}"
-            self._options.append(lifetime.value)
+            using[lifetime.attribute] = lifetime.value
+        self._using = "USING " + " AND ".join(using) if using else ""
+        self._options = [*using.values()]
 
     def begin_with(self, other: "Write", changes: Assignments) -> None:
         """Adds an update of a siblings table with the TTL of `other`. Both make one version."""
@@ -134,6 +141,9 @@ class Write:
     def _send(
         self, requests: list[Request], is_repeatable: bool = True, only_adds: bool = False
     ) -> list[tuple[Any, ...]]:
+        if self._planned is not None:
+            self._planned += [*self._first, *requests]
+            return []
         request = batch([*self._first, *requests])
         # In a merge table, a repetition hides the writes made in between. A table with a sloppy
         # quorum has chosen availability.
@@ -158,7 +168,7 @@ class Write:
 
 
 def batch(requests: list[Request]) -> Request:
-    """Joins statements that write one CQL partition, which makes them atomic."""
+    """Joins statements. They are atomic if they write one CQL partition, or have a condition."""
     if len(requests) == 1:
         return requests[0]
     statements = "; ".join(request.cql for request in requests)

@@ -11,22 +11,31 @@ sends nothing more, except a lock's release. A write that it has already sent ma
 import asyncio
 import math
 import threading
-from collections.abc import AsyncGenerator, AsyncIterable, Callable, Coroutine, Iterable, Sequence
+from collections.abc import (
+    AsyncGenerator,
+    AsyncIterable,
+    Awaitable,
+    Callable,
+    Coroutine,
+    Iterable,
+    Sequence,
+)
 from concurrent import futures
 from concurrent.futures import Future
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from functools import partial, update_wrapper
 from typing import Any, Generic, Literal, ParamSpec, TypeVar, overload
 
-from . import _database, _table
+from . import _database, _table, _transaction
 from ._calls import Call
 from ._changes import Page
+from ._commit import Commit
 from ._feed import Feed
 from ._lock import DEFAULT_KEYSPACE, Claim, Lease
 from ._threads import Pool, result, start
 from ._values import R, Reading, Row, Rule, T
 
-__all__ = ["Database", "Table", "TypedTable", "connect", "wrap"]
+__all__ = ["Database", "Table", "Transaction", "TypedTable", "connect", "wrap"]
 
 _P = ParamSpec("_P")
 _Self = TypeVar("_Self", bound="_BaseTable[Any]")
@@ -166,6 +175,27 @@ class TypedTable(_BaseTable[T]):
         return await feed.run(items, self._table._columns)
 
 
+class Transaction:
+    """`starling.Transaction` with coroutines."""
+
+    def __init__(self, transaction: _transaction.Transaction, pool: Pool) -> None:
+        self._transaction = transaction
+        self._pool = pool
+
+    async def get(self, table: _BaseTable[R], key: Any, /) -> R | None:
+        return await self._pool.call(lambda: self._transaction.get(_unwrap_table(table), key))
+
+    @overload
+    async def put(self, table: TypedTable[T], item: T, /) -> None: ...
+    @overload
+    async def put(self, table: Table, key: Any, /, **columns: Any) -> None: ...
+    async def put(self, table: _BaseTable[Any], item: Any, /, **columns: Any) -> None:
+        await self._pool.call(lambda: self._transaction.put(_unwrap_table(table), item, **columns))
+
+    async def delete(self, table: _BaseTable[Any], key: Any, /) -> None:
+        await self._pool.call(self._transaction.delete, _unwrap_table(table), key)
+
+
 class Database(AbstractAsyncContextManager["Database"]):
     """`starling.Database` with coroutines; see `connect` and `wrap`."""
 
@@ -185,6 +215,32 @@ class Database(AbstractAsyncContextManager["Database"]):
     async def table(self, name: str, cls: Any = None, /, **rules: Rule) -> Any:
         table = await self._pool.call(lambda: self._database.table(name, cls, **rules))
         return _wrap_table(table, self._pool)
+
+    async def transact(
+        self,
+        function: Callable[[Transaction], Awaitable[T]],
+        /,
+        *,
+        once: tuple[_BaseTable[Any], Any] | None = None,
+        timeout: float = 30,
+    ) -> T:
+        """`function` is a coroutine function, and runs in the caller's task."""
+        operation = _transaction.operation_id(once and (_unwrap_table(once[0]), once[1]))
+        commit = await self._pool.call(Commit[T], self._database._client, timeout, operation)
+
+        async def attempt() -> bool:
+            transaction = _transaction.Transaction(commit.plan)
+            outcome = Future[T]()
+            try:
+                outcome.set_result(await function(Transaction(transaction, self._pool)))
+            except Exception as error:  # noqa: BLE001 (the attempt raises it if the reads hold)
+                outcome.set_exception(error)
+            replay = partial(transaction._run, lambda _: outcome.result())
+            return await self._pool.call(commit.attempt, replay)
+
+        while not await attempt():
+            pass
+        return commit.result
 
     @asynccontextmanager
     async def lock(
@@ -261,6 +317,12 @@ def _opening(
 
 connect = _opening(_database.connect)
 wrap = _opening(_database.wrap)
+
+
+def _unwrap_table(table: _BaseTable[Any]) -> Any:
+    if not isinstance(table, _BaseTable):
+        raise TypeError(f"expected a table from await db.table(), not {type(table).__name__}")
+    return table._table
 
 
 def _wrap_table(table: Any, pool: Pool) -> Any:
