@@ -8,9 +8,10 @@ PROVED := $(TARGET)/prove
 SIM := $(PROVED)/sim
 # The seeds from 1000001 test conditional statements, those from 2000001 secondary indexes,
 # and the next millions the change stream, rolled-back disks, time series, views, copies,
-# pauses, sick disks, clocks and statements without a context. Those from 13000001 restore to a time.
+# pauses, sick disks, clocks and statements without a context. Those from 13000001 restore to a
+# time, and those from 15000001 test transactions.
 SIM_FIRST := $(shell seq 1 500 9501; \
-    for m in $$(seq 11) 13; do seq $${m}000001 500 $${m}009501; done)
+    for m in $$(seq 11) 13 15; do seq $${m}000001 500 $${m}009501; done)
 SIM_PROOFS := $(PROVED)/sim-planted.txt $(SIM_FIRST:%=$(PROVED)/sim-from-%.txt)
 NODE_PROOFS := $(patsubst %,$(PROVED)/%.txt,repair network power copy growth merge counters conditional changes)
 

@@ -13,7 +13,7 @@
 //! replicas   after healing, all replicas are equal, byte for byte
 //! ```
 //!
-//! [`linearizable`] checks conditional statements.
+//! [`linearizable`] checks conditional statements, and [`serializable`] checks transactions.
 //!
 //! Every other check reports violations as [`Violation`]. A read must reflect the writes that were
 //! acknowledged before it began, so a client captures what is [owed](siblings::SiblingRow::owed)
@@ -27,6 +27,7 @@ pub mod linearizable;
 pub mod merged;
 pub mod refusals;
 pub mod replicas;
+pub mod serializable;
 pub mod siblings;
 pub mod table;
 

@@ -64,6 +64,7 @@ pub(crate) struct Chaos {
     members: Members,
     /// A snapshot of a node's disk, to which the disk will be rolled back.
     earlier: Option<(u8, DiskSnapshot)>,
+    may_cut_log: bool,
     /// Whether a disk has been rolled back in this run.
     was_log_cut: bool,
     parting: Option<IsolatedPair>,
@@ -90,6 +91,7 @@ impl Chaos {
             losses: 0,
             members: Members::new(seed),
             earlier: None,
+            may_cut_log: Plan::of(seed).may_cut_log(seed),
             was_log_cut: false,
             parting: None,
             count: 0,
@@ -361,7 +363,7 @@ impl Chaos {
     /// disk snapshot to roll back to.
     fn cut_log(&mut self, sim: &mut Sim<'_>, node: u8) -> Option<Disruption> {
         // If two nodes lose data, each may need the copies that the other lost.
-        if self.was_log_cut || self.members.has_lost_disk {
+        if !self.may_cut_log || self.was_log_cut || self.members.has_lost_disk {
             return None;
         }
         let Some((node, earlier)) = self.earlier.take() else {

@@ -19,20 +19,21 @@ mod key;
 mod layout;
 mod outcome;
 mod restore;
+mod ticks;
+pub(crate) mod transactions;
 
-use std::cell::Cell;
 use std::rc::Rc;
-use std::time::Duration;
 
 use anyhow::Result;
 use futures::future::{join_all, try_join_all};
-use harness::checkers::linearizable::{self, WriteId};
+use harness::checkers::linearizable;
 
 use self::key::Key;
 use self::layout::Layout;
+use self::ticks::Ticks;
 use crate::ledger::Stage;
 use crate::plan::Plan;
-use crate::scenarios::{ConditionalScenario, Testbed};
+use crate::scenarios::{ConditionalScenario, Testbed, TransactionScenario};
 use crate::session::Session;
 use crate::tables::{Table, keyspace_definition};
 use crate::writer::WRITERS;
@@ -66,6 +67,8 @@ pub(crate) enum Focus {
     Members,
     /// A scripted fault sequence.
     Scenario(ConditionalScenario),
+    /// A scripted fault sequence of [`transactions`].
+    Transaction(TransactionScenario),
 }
 
 impl Focus {
@@ -87,23 +90,7 @@ impl Focus {
 struct Workload {
     plan: Plan,
     keys: Vec<Key>,
-    last_id: Cell<WriteId>,
-    last_time: Cell<Duration>,
-}
-
-impl Workload {
-    /// Returns an id that no write has had.
-    fn next_id(&self) -> WriteId {
-        self.last_id.set(self.last_id.get() + 1);
-        self.last_id.get()
-    }
-
-    /// Returns the simulated time, raised so that the events of one tick keep their order.
-    fn now(&self) -> Duration {
-        let elapsed = turmoil::sim_elapsed().unwrap_or_default();
-        self.last_time.set(elapsed.max(self.last_time.get() + Duration::from_nanos(1)));
-        self.last_time.get()
-    }
+    ticks: Ticks,
 }
 
 /// Runs all clients: creates the tables, works during the faults, and checks the histories.
@@ -135,8 +122,7 @@ pub(crate) async fn lead(plan: Plan, testbed: Testbed) -> turmoil::Result {
 async fn create_tables(plan: Plan, testbed: &Testbed) -> Result<Workload> {
     let random = &testbed.random;
     let tables = TABLES.map(|pair| (pair[usize::from(random.below(3) == 0)], Layout::pick(random)));
-    let mut workload =
-        Workload { plan, keys: Vec::new(), last_id: Cell::new(0), last_time: Cell::default() };
+    let mut workload = Workload { plan, keys: Vec::new(), ticks: Ticks::default() };
     let definitions = tables.map(|(table, layout)| layout.definition(table));
     let mut session = Session::new(0, testbed);
     for statement in [keyspace_definition(plan.replicas())].iter().chain(&definitions) {

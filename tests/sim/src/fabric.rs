@@ -56,6 +56,8 @@ struct State {
     held: BTreeSet<(IpAddr, IpAddr)>,
     /// The directions in which only the requests to read and write rows are blocked.
     held_requests: BTreeSet<(IpAddr, IpAddr)>,
+    /// The hosts whose connections for metadata fail.
+    without_metadata: BTreeSet<IpAddr>,
     /// Wakers of the blocked connection halves.
     waiting: BTreeMap<u64, Waker>,
     last_half: u64,
@@ -176,6 +178,16 @@ impl Fabric {
         }
     }
 
+    /// Fails or restores the connections on which a node sends and receives metadata.
+    pub(crate) fn refuse_metadata(&self, node: IpAddr, is_on: bool) {
+        self.record.note(format_args!("refuse metadata of {node}: {is_on}"));
+        if is_on {
+            self.state.lock().without_metadata.insert(node);
+        } else {
+            self.state.lock().without_metadata.remove(&node);
+        }
+    }
+
     /// Decides what happens to the next message from one host to another.
     fn meddling(&self, from: IpAddr, to: IpAddr) -> FrameAction {
         if !self.state.lock().meddled.contains(&(from, to)) {
@@ -233,6 +245,7 @@ impl Fabric {
             remote: remote.ip(),
             name: Arc::clone(&name),
             requests_rows: carries.ends_with("rows"),
+            requests_metadata: carries == "control",
             born,
         };
         let (reading, writing) = (end(state.next_half()), end(state.next_half()));
@@ -309,13 +322,20 @@ struct End {
     name: Arc<str>,
     /// Whether the local node opened the connection to read and write rows.
     requests_rows: bool,
+    /// Whether it opened the connection for metadata and other control messages.
+    requests_metadata: bool,
     /// The reset count of the two hosts when this connection was opened.
     born: u64,
 }
 
 impl End {
-    /// Fails if the connection has been reset.
+    /// Fails if the connection has been reset, or is refused.
     fn check(&self, state: &State) -> io::Result<()> {
+        let is_refused =
+            |host: &IpAddr| self.requests_metadata && state.without_metadata.contains(host);
+        if is_refused(&self.local) || is_refused(&self.remote) {
+            return Err(io::ErrorKind::BrokenPipe.into());
+        }
         let is_whole = state.breaks(self.local, self.remote) == self.born;
         if is_whole { Ok(()) } else { Err(io::ErrorKind::ConnectionReset.into()) }
     }

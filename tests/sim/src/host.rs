@@ -21,10 +21,11 @@ use server::store::simulated::{MemoryDisk, Room};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use crate::conditional::Focus;
 use crate::copies;
 use crate::fabric::Fabric;
 use crate::plan::Plan;
-use crate::scenarios::{Scenario, WAIT_MIN};
+use crate::scenarios::{Scenario, TransactionScenario, WAIT_MIN};
 use crate::tls::SimulatedTls;
 
 /// Number of nodes.
@@ -447,6 +448,9 @@ impl Host {
         config.timeouts.read = Duration::from_secs(1);
         config.timeouts.metadata = Duration::from_secs(3);
         let plan = Plan::of(self.seed);
+        if matches!(plan, Plan::Conditional(Focus::Transaction(_))) {
+            config.timeouts.write = TransactionScenario::WRITE_TIMEOUT;
+        }
         config.repair.interval = plan.repair_interval();
         config.gossip.interval = GOSSIP_INTERVAL;
         config.moves.settle = MOVES_SETTLE;

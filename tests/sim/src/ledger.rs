@@ -152,6 +152,11 @@ impl Ledger {
         self.weakened.borrow().contains(&row)
     }
 
+    /// Returns the rows of which a replica has silently lost its copy.
+    pub(crate) fn weakened_rows(&self) -> BTreeSet<RowId> {
+        self.weakened.borrow().clone()
+    }
+
     /// Whether a replica has lost its copy of the row before.
     pub(crate) fn is_damaged(&self, row: RowId) -> bool {
         self.damaged.borrow().contains(&row)

@@ -7,7 +7,7 @@
 //!      │          fabric    : connections, with tracing, cuts, duplication and reordering
 //!      │          host      : server::node::run_on over store::simulated
 //!      │          writer    : a client, through the CQL port
-//!      │          conditional : the clients of the runs with conditional statements
+//!      │          conditional : the clients of conditional statements and transactions
 //!      │          indexed   : the clients of the runs with secondary indexes
 //!      │          changes   : the clients of the runs with the change stream
 //!      │          session   : the connections of such clients

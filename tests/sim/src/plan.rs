@@ -54,13 +54,14 @@
 //! Those from 12 000 001 undo a TRUNCATE or DROP; see [`DroppedFocus`].
 //! Those from 13 000 001 restore a table to a time; see [`UntilFocus`].
 //! Those from 14 000 001 run [`Scenario::Erase`].
+//! Those from 15 000 001 test transactions; see [`transactions`].
 
 use std::time::Duration;
 
 use server::clock::Random;
 
 use crate::changes::ChangeFocus;
-use crate::conditional::Focus;
+use crate::conditional::{Focus, transactions};
 use crate::host::NODES;
 use crate::indexed::{FIRST_VIEW_SEED, IndexFocus};
 use crate::scenarios::{
@@ -93,7 +94,7 @@ pub(crate) enum Plan {
     Moves,
     /// A scripted fault sequence, usually while a ring partition moves.
     Scenario(Scenario),
-    /// Conditional statements on a few keys.
+    /// Conditional statements or transactions on a few keys.
     Conditional(Focus),
     /// Queries with secondary indexes or materialized views.
     Indexed(IndexFocus),
@@ -127,6 +128,9 @@ pub(crate) enum MoveCause {
 impl Plan {
     /// The plan of a seed.
     pub(crate) fn of(seed: u64) -> Self {
+        if let Some(focus) = transactions::focus_of(seed) {
+            return Self::Conditional(focus);
+        }
         if let Some(focus) = DroppedFocus::of(seed) {
             return Self::Dropped(focus);
         }
@@ -277,12 +281,18 @@ impl Plan {
         Focus::of(seed).is_none() && matches!(seed % 64, 28 | 37 | 46 | 63)
     }
 
+    /// Whether a node may lose the end of its WAL. A transaction would be torn if that were the
+    /// only replica of a lock or a decision.
+    pub(crate) fn may_cut_log(self, seed: u64) -> bool {
+        !(transactions::SEEDS.contains(&seed) && self.factors(seed).contains(&1))
+    }
+
     /// Whether the run has only a scenario's faults and no random ones.
     pub(crate) fn is_scenario(self) -> bool {
         matches!(
             self,
             Self::Scenario(_)
-                | Self::Conditional(Focus::Scenario(_))
+                | Self::Conditional(Focus::Scenario(_) | Focus::Transaction(_))
                 | Self::Changes(ChangeFocus::Scenario(_))
                 | Self::Rollbacks(_)
                 | Self::Twins(_)
@@ -397,7 +407,7 @@ impl Plan {
             Self::Scenario(Scenario::IdleTables | Scenario::StaleStreamingSource) => 3,
             Self::Scenario(_) | Self::Expiry(ExpiryFocus::LoneDelete) => 20,
             Self::Rollbacks(RollbackFocus::CrashedWitnesses) => 1,
-            Self::Moves | Self::Conditional(Focus::Scenario(_)) => 12,
+            Self::Moves | Self::Conditional(Focus::Scenario(_) | Focus::Transaction(_)) => 12,
             _ => 3,
         })
     }

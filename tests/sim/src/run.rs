@@ -17,7 +17,7 @@ use tracing_subscriber::util::SubscriberInitExt as _;
 use crate::Options;
 use crate::changes;
 use crate::chaos::Chaos;
-use crate::conditional;
+use crate::conditional::{self, transactions};
 use crate::copies;
 use crate::fabric::Fabric;
 use crate::faults::LATENCY_MAX;
@@ -178,6 +178,9 @@ fn simulate(options: &Options, record: &Tracer) -> Result<RunStats> {
 /// Starts the workload of the seed.
 fn start_clients(sim: &mut turmoil::Sim<'_>, seed: u64, planted: Option<Fault>, testbed: Testbed) {
     match Plan::of(seed) {
+        Plan::Conditional(_) if transactions::SEEDS.contains(&seed) => {
+            sim.client(writer::ADDRESS, transactions::lead(seed, testbed));
+        }
         plan @ Plan::Conditional(_) => {
             sim.client(writer::ADDRESS, conditional::lead(plan, testbed));
         }

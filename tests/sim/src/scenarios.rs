@@ -120,7 +120,7 @@ const FIRST_KEY: usize = 100;
 /// No ring partition has the replicas that a scenario needs.
 const NO_ROLES: NotReached = NotReached("a ring with suitable replica sets");
 
-pub(crate) use self::conditional::ConditionalScenario;
+pub(crate) use self::conditional::{ConditionalScenario, TransactionScenario};
 pub(crate) use self::dropped::DroppedFocus;
 pub(crate) use self::ended_logs::EndedLogs;
 pub(crate) use self::erase::SEEDS as ERASE_SEEDS;

@@ -26,7 +26,7 @@ const WORK_DURATION: Duration = Duration::from_secs(10);
 const THINK_MAX: Duration = Duration::from_millis(300);
 
 /// The consistency levels of writes. A quorum commits at each of them.
-const WRITE_LEVELS: [Consistency; 8] = {
+pub(super) const WRITE_LEVELS: [Consistency; 8] = {
     use Consistency::{All, Any, LocalQuorum, One, Quorum};
     [Any, One, One, Quorum, Quorum, Quorum, LocalQuorum, All]
 };
@@ -91,8 +91,8 @@ impl Contender {
 
     /// Performs random operations on random keys.
     pub(super) async fn work(&mut self) {
-        let until = self.workload.now() + WORK_DURATION;
-        while self.workload.now() < until {
+        let until = self.workload.ticks.now() + WORK_DURATION;
+        while self.workload.ticks.now() < until {
             sleep(self.random.up_to(THINK_MAX)).await;
             // Keys with a low index are more contended.
             let keys = self.workload.keys.len();
@@ -134,7 +134,7 @@ impl Contender {
     /// the time of the purge.
     fn awaits_purge(&self) -> bool {
         let deleted = self.key().deleted_at.get().zip(self.workload.plan.purge_age());
-        deleted.is_some_and(|(at, age)| self.workload.now() < at + age + age / 4)
+        deleted.is_some_and(|(at, age)| self.workload.ticks.now() < at + age + age / 4)
     }
 
     async fn retry(&mut self, attempt: impl AsyncFn(&mut Self) -> bool) -> Option<()> {
@@ -149,11 +149,11 @@ impl Contender {
 
     async fn write_at(&mut self, level: Consistency) -> Outcome {
         let Some(node) = self.session.connect().await else { return Outcome::Refused };
-        let write = self.key().pick_write(self.workload.next_id(), &self.random);
+        let write = self.key().pick_write(self.workload.ticks.next_id(), &self.random);
         let statement = self.key().layout.statement(self.key().row, write);
-        let start = self.workload.now();
+        let start = self.workload.ticks.now();
         let response = self.session.query(node, &statement, level).await;
-        let end = self.workload.now();
+        let end = self.workload.ticks.now();
         let outcome =
             response.and_then(|it| self.accept(&statement, self.outcome(write, &it, end)));
         let outcome = outcome.unwrap_or_else(|| outcome::in_transit(end));
@@ -179,16 +179,15 @@ impl Contender {
 
     async fn read(&mut self, select: &str, level: Consistency, kind: ReadKind) -> bool {
         let Some(node) = self.session.connect().await else { return false };
-        let start = self.workload.now();
+        let start = self.workload.ticks.now();
         let Some(response) = self.session.query(node, select, level).await else { return false };
-        let end = self.workload.now();
+        let end = self.workload.ticks.now();
         let observed = match &response.reply {
             Reply::Rows(rows) => self.observe(rows, kind == ReadKind::Serial),
             Reply::Refused(error) => outcome::check_read_error(error).map(|()| None),
             reply => Err(anyhow::anyhow!("unexpected response {reply:?}")),
         };
-        let used_stand_ins = response.warnings.iter().any(|warning| warning.contains("stand-in"));
-        let kind = if kind == ReadKind::Quorum && used_stand_ins { ReadKind::Sloppy } else { kind };
+        let kind = if kind == ReadKind::Quorum { outcome::kind_of_quorum(&response) } else { kind };
         if let Some(Some(observed)) = self.accept(select, observed) {
             self.record(Operation { start, end, event: Event::Read(kind, observed) });
         }

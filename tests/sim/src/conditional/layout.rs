@@ -134,7 +134,7 @@ fn cells<'a>(rows: &'a Rows, column: &str) -> Vec<&'a [u8]> {
 }
 
 /// Decodes a `list<int>`: a count, and then the length and the value of each element.
-fn decode_list(bytes: &[u8]) -> Result<Vec<WriteId>> {
+pub(super) fn decode_list(bytes: &[u8]) -> Result<Vec<WriteId>> {
     let ([_count, elements @ ..], []) = bytes.as_chunks() else { bail!("invalid list {bytes:?}") };
     Ok(elements.iter().skip(1).step_by(2).map(|id| WriteId::from_be_bytes(*id)).collect())
 }

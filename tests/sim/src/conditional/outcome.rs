@@ -1,12 +1,13 @@
-//! What each error says about a conditional statement or a read.
+//! What each error or warning says about a conditional statement or a read.
 
 use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 use harness::Refusal;
-use harness::checkers::linearizable::Outcome;
+use harness::checkers::linearizable::{Outcome, ReadKind};
 use harness::cql::code;
 
+use crate::client::Response;
 use crate::host::{CONDITIONAL_SKEW_MAX, WRITE_TIMEOUT};
 
 /// A proposer drops a forwarded statement that is this much older than the write timeout.
@@ -38,6 +39,12 @@ pub(super) fn of_error(
         (code::WRITE_TIMEOUT, Some("CAS")) => in_transit(end),
         _ => bail!("unexpected error {error:?} with write type {write_type:?}"),
     })
+}
+
+/// Returns the guarantee of a read at QUORUM, which is weaker if it has used stand-ins.
+pub(super) fn kind_of_quorum(response: &Response) -> ReadKind {
+    let used_stand_ins = response.warnings.iter().any(|warning| warning.contains("stand-in"));
+    if used_stand_ins { ReadKind::Sloppy } else { ReadKind::Quorum }
 }
 
 /// Fails if a read must not receive this error.

@@ -7,6 +7,7 @@ mod abandoned_proposal;
 mod lost_acceptance;
 mod slow_commit;
 mod stale_successor;
+mod transactions;
 mod unreported_commit;
 mod unsynced_accept;
 
@@ -19,6 +20,8 @@ use tokio::time::sleep;
 use super::{ALL, Testbed, pairs, replicas};
 use crate::conditional::Contender;
 use crate::host::address;
+
+pub(crate) use self::transactions::TransactionScenario;
 
 /// Extra commit latency of a proposer, which separates the steps of its statements.
 const SLOW_COMMIT: Duration = Duration::from_millis(250);

@@ -1,0 +1,69 @@
+//! Scenarios in which L or P only stands in for the first replica of its list.
+//!
+//! ```text
+//! 1. That replica's disk is full, so other nodes prefer its successor. Its own term stays idle.
+//! 2. A transaction commits and writes its first row. The requests between L and P are held.
+//! 3. The disk counts as healthy again, so the next question or unlock goes to that replica. It
+//!    knows nothing of the transaction, and must not answer as if that had ended.
+//! ```
+
+use std::time::Duration;
+
+use anyhow::Result;
+use schema::MetadataChange;
+use server::store::simulated::Room;
+use tokio::time::sleep;
+
+use super::{Cast, PUTS};
+use crate::conditional::transactions::Transactor;
+use crate::host::address;
+use crate::scenarios::conditional::reset_connections;
+use crate::scenarios::{ALL, STEP_MAX};
+use crate::tables::KEYSPACE;
+
+/// The time in which all nodes learn that a disk is full.
+const SICK_AFTER: Duration = Duration::from_secs(2);
+
+/// Half of the time for which a disk still counts as sick when it has room again.
+const HALF_RECOVERED_AFTER: Duration = Duration::from_millis(1_500);
+
+/// The replica `former` has a term that its successor replaces.
+pub(super) async fn return_to(cast: &Cast<'_>, client: &mut Transactor, former: u8) -> Result<()> {
+    commit_without(cast, client, former).await?;
+    let has_ended = || !cast.has_decision() || !cast.stores_hold(cast.proposer, cast.tables[1]);
+    cast.until("a request to the former proposer", has_ended).await?;
+    discard_unlock(cast);
+    Ok(())
+}
+
+/// The first replica of the second row has missed a `TRUNCATE`, and cannot fetch the metadata.
+pub(super) async fn return_to_outdated(cast: &Cast<'_>, client: &mut Transactor) -> Result<()> {
+    let (testbed, outdated) = (cast.testbed, cast.replicas[1][0]);
+    let others: Vec<u8> = ALL.into_iter().filter(|node| *node != outdated).collect();
+    let (keyspace, name) = (KEYSPACE.to_owned(), cast.rows[1].0.name().to_owned());
+    testbed.fabric.refuse_metadata(address(outdated), true);
+    testbed.agree(cast.leader, MetadataChange::Truncate { keyspace, name }).await?;
+    testbed.until_known(&others).await?;
+    // Its refusals would end P's terms.
+    cast.hold(cast.proposer, &[outdated]);
+    commit_without(cast, client, outdated).await?;
+    // The decision stays for as long as the replica refuses the unlock.
+    testbed.until_at_most(STEP_MAX, || !cast.has_decision()).await;
+    discard_unlock(cast);
+    Ok(())
+}
+
+/// The held unlock would otherwise arrive, and hide that the decision was released too early.
+fn discard_unlock(cast: &Cast<'_>) {
+    reset_connections(cast.testbed, &[cast.leader], &[cast.proposer]);
+}
+
+async fn commit_without(cast: &Cast<'_>, client: &mut Transactor, sick: u8) -> Result<()> {
+    let host = cast.testbed.host(sick);
+    host.set_room(Room::ReserveOnly);
+    sleep(SICK_AFTER).await;
+    cast.warm_up(client).await?;
+    host.set_room(Room::Ample);
+    sleep(HALF_RECOVERED_AFTER).await;
+    cast.write_half_locked(client, PUTS, cast.stop_at_second_unlock()).await.map(drop)
+}
