@@ -32,7 +32,7 @@ const WITHOUT_CONTEXT: Seeds = Seeds { first: 11_000_001, all: 8 };
 const DROPPED: Seeds = Seeds { first: 12_000_001, all: 14 };
 const UNTIL: Seeds = Seeds { first: 13_000_001, all: 14 };
 const ERASURES: Seeds = Seeds { first: 14_000_001, all: 8 };
-const TRANSACTIONS: Seeds = Seeds { first: 15_000_001, all: 45 };
+const TRANSACTIONS: Seeds = Seeds { first: 15_000_001, all: 54 };
 
 /// Default number of rows in the staleness experiment. `STALENESS_ROWS` overrides it.
 const STALENESS_ROWS: usize = 10_000;

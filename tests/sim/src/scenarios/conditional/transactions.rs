@@ -10,6 +10,7 @@
 //! question about an old lock          P ─> L
 //! ```
 
+mod backups;
 mod decisions;
 mod locks;
 mod successors;
@@ -66,6 +67,8 @@ pub(crate) enum TransactionScenario {
     FormerProposer,
     /// An unlock reaches a replica that does not know the table epoch yet.
     UnknownEpoch,
+    /// Writes fall between the steps of backups, and a backup begins between two unlocks.
+    Backups,
 }
 
 /// The cluster, and the roles of its nodes.
@@ -83,7 +86,7 @@ impl TransactionScenario {
     /// The nodes' timeout for writes. It lets a lock grow old, and clients still get their answers.
     pub(crate) const WRITE_TIMEOUT: Duration = Duration::from_millis(2_400);
 
-    const ALL: [Self; 10] = [
+    const ALL: [Self; 11] = [
         Self::SlowLock,
         Self::LateUnlock,
         Self::SlowRows,
@@ -94,6 +97,7 @@ impl TransactionScenario {
         Self::FormerLeader,
         Self::FormerProposer,
         Self::UnknownEpoch,
+        Self::Backups,
     ];
 
     /// Returns the scenario for a number. The sequence repeats.
@@ -148,6 +152,7 @@ impl TransactionScenario {
             Self::FormerLeader => successors::return_to(cast, client, cast.replicas[0][0]).await,
             Self::FormerProposer => successors::return_to(cast, client, cast.replicas[1][0]).await,
             Self::UnknownEpoch => successors::return_to_outdated(cast, client).await,
+            Self::Backups => backups::take(cast, client).await,
         }
     }
 
