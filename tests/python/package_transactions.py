@@ -251,6 +251,27 @@ class Transactions(unittest.TestCase):
                 self.assertFalse(db.transact(overtaken))
                 self.assertTrue(results[0])
 
+    def test_a_function_runs_again_if_a_row_without_values_is_deleted_or_edited(self):
+        rivals = [
+            (lambda table: table.delete(1), None),
+            (lambda table: table.update(1, n=7), Row(k=1, n=7)),
+        ]
+        for mode, (rival, left), deletes in itertools.product(MODES, rivals, [False, True]):
+            table, runs = db.table(guarded("k int PRIMARY KEY, n int", mode)), []
+            table.put(1)
+
+            def function(tx, table=table, rival=rival, deletes=deletes, runs=runs):
+                runs.append(tx.get(table, 1))
+                if len(runs) == 1:
+                    rival(table)
+                    if deletes:
+                        tx.delete(table, 1)
+                    tx.put(table, 2)
+
+            db.transact(function)
+            self.assertEqual(runs, [Row(k=1, n=None), left])
+            self.assertEqual(table.get_many([1, 2]), [left, None])
+
     def test_static_columns_and_causal_sets(self):
         columns = "p int, c int, items map<text, int>, total int STATIC, PRIMARY KEY (p, c)"
         for mode in MODES:

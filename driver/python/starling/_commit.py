@@ -35,7 +35,6 @@ class Plan:
         self.reads: dict[Hashable, tuple[dict[str, Any], StoredRow]] = {}
         self.writes: list[Request] = []
         self._deadline = deadline
-        self._deleted: set[Hashable] = set()
 
     def read(self, reader: Reader, key: dict[str, Any]) -> StoredRow:
         """Reads a row, whose values become conditions."""
@@ -45,12 +44,11 @@ class Plan:
 
     def delete(self, key: dict[str, Any], seen: StoredRow) -> None:
         if seen.versions:
-            self._deleted.add(seen.schema.row_id(key))
             cql = f"DELETE FROM {seen.schema.name} {where(key)}"
             self.writes.append(Request(cql, [*key.values()]))
 
     def checks(self) -> list[Request]:
-        return [_check(*read, row_id in self._deleted) for row_id, read in self.reads.items()]
+        return [check for read in self.reads.values() for check in _checks(*read)]
 
 
 @dataclass
@@ -75,8 +73,8 @@ class OperationId:
         versions = _read_serially(self.reader, self.key, retry_for).versions
         return bool(versions[0]["done"]) if versions else None
 
-    def check(self) -> Request:
-        return _check(self.key, StoredRow(self.reader.schema, []))
+    def checks(self) -> list[Request]:
+        return _checks(self.key, StoredRow(self.reader.schema, []))
 
     def insertion(self, done: bool) -> Request:
         cells = self.key | {"done": done}
@@ -158,9 +156,9 @@ class Commit(Generic[T]):
                 self._attempts.failed(error)
 
     def _are_reads_current(self) -> bool:
-        checks = self.plan.checks() + ([self._once.check()] if self._once else [])
-        if len(checks) < 2:  # One read at SERIAL shows one instant.
+        if len(self.plan.reads) + bool(self._once) < 2:  # One read at SERIAL shows one instant.
             return True
+        checks = self.plan.checks() + (self._once.checks() if self._once else [])
         while True:
             try:
                 return self._send(batch(checks))
@@ -217,12 +215,12 @@ def _read_serially(reader: Reader, key: dict[str, Any], retry_for: float) -> Sto
     return reader.read(key, purpose=Purpose.WRITE)
 
 
-def _check(key: dict[str, Any], seen: StoredRow, is_deleted: bool = False) -> Request:
-    """Returns the statement that tests whether a row is still as it was read."""
+def _checks(key: dict[str, Any], seen: StoredRow) -> list[Request]:
+    """Returns the statements that test whether a row is still as it was read."""
     schema = seen.schema
     cql = f"CHECK {schema.name} {where(key)} IF "
-    if not (seen.versions or schema.is_static):
-        return Request(cql + "NOT EXISTS", [*key.values()])
+    if not (seen.is_live or schema.is_static):
+        return [Request(cql + "NOT EXISTS", [*key.values()])]
     terms = []
     values: list[Any] = []
     for at, column in enumerate(schema.types):
@@ -233,9 +231,8 @@ def _check(key: dict[str, Any], seen: StoredRow, is_deleted: bool = False) -> Re
             markers = ", ".join("?" * len(distinct))
             terms.append(quote(column) + (f" IN ({markers})" if len(distinct) > 1 else " = ?"))
             values += distinct.values()
-    # A deleted row has only nulls too, and one row cannot have both kinds of condition. So a row
-    # without values gets the kind with which only one of two equal transactions applies.
-    is_blank = len(seen.versions) == 1 and all(value is None for value in values)
-    if not terms or (is_deleted and is_blank):
-        return Request(cql + "EXISTS", [*key.values()])
-    return Request(cql + " AND ".join(terms), [*key.values(), *values])
+    # Nulls also match a missing row.
+    checks = [] if schema.is_static else [Request(cql + "EXISTS", [*key.values()])]
+    if terms:
+        checks.append(Request(cql + " AND ".join(terms), [*key.values(), *values]))
+    return checks

@@ -68,6 +68,8 @@ class StoredRow(NamedTuple):
     """The node that has responded, and so is the least likely to stall the next request."""
     is_sloppy: bool = False
     """Whether it may be incomplete, because it needed a lower level or stand-ins."""
+    is_live: bool = False
+    """Whether `IF EXISTS` holds. It does not for a row that has only hidden values."""
 
 
 @dataclass
@@ -319,7 +321,7 @@ class Reader:
                 if value is not None:
                     version[column] = _overlaid(schema, column, shown[column], value)
             versions.append(version)
-        found = StoredRow(schema, versions, context, len(versions) < count)
+        found = StoredRow(schema, versions, context, len(versions) < count, is_live=bool(exists))
         if ("now", "") not in extras:
             return found
         times = {column: json.loads(text) for column, text in texts.items() if text != "null"}

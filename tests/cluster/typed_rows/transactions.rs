@@ -197,6 +197,35 @@ async fn an_error_is_returned_only_after_consistent_reads_and_writes_nothing() -
 }
 
 #[tokio::test]
+async fn a_function_runs_again_if_a_row_without_values_is_deleted_or_edited() -> Result<()> {
+    let (cluster, session) = bank("driver-transact-nulls").await?;
+    for mode in MODES {
+        let table = session.table(mode);
+        for left in [None, Some(Balance { balance: Some(7) })] {
+            session.execute(format!("INSERT INTO {mode} (id) VALUES (0) IF NOT EXISTS")).await?;
+            let calls = Cell::new(0);
+            let read = session.transact().run(async |tx| {
+                let found = tx.get::<Balance>(&table, (0,)).await?;
+                if calls.replace(calls.get() + 1) == 0 {
+                    assert_eq!(found, Some(Balance { balance: None }));
+                    if left.is_some() {
+                        fill(&session, mode, &[7]).await?;
+                    } else {
+                        table.key((0,)).delete_all().await?;
+                    }
+                    tx.delete(&table, (0,)).await?;
+                }
+                Ok::<_, TableError>(found)
+            });
+            assert_eq!(read.await?, left, "{mode}");
+            assert_eq!(calls.get(), 2, "{mode}");
+        }
+    }
+    drop(session);
+    cluster.finish()
+}
+
+#[tokio::test]
 async fn a_transaction_sees_its_own_edits_of_rows_and_static_columns() -> Result<()> {
     let (cluster, session) = connected("driver-transact-rows").await?;
     for mode in MODES {
@@ -206,25 +235,13 @@ async fn a_transaction_sees_its_own_edits_of_rows_and_static_columns() -> Result
         session.execute(format!("CREATE TABLE {mode} ({columns}, {options}")).await?;
         let insert =
             format!("INSERT INTO {mode} (k, line, note) VALUES (1, 1, 'old') IF NOT EXISTS");
-        session.execute(insert.as_str()).await?;
+        session.execute(insert).await?;
         let lines = session.table(mode);
         let add = |line: &mut Line| {
             line.total = Some(line.total.unwrap_or(0) + 1);
             line.tags.insert("new".to_owned());
         };
 
-        // The type's regular column is null, so only `note` shows that the row was deleted.
-        let calls = Cell::new(0);
-        let read = session.transact().run(async |tx| {
-            let found = tx.get::<Line>(&lines, (1, 1)).await?;
-            if calls.replace(calls.get() + 1) == 0 {
-                session.transact().run(async |other| other.delete(&lines, (1, 1)).await).await?;
-            }
-            Ok::<_, TableError>(found)
-        });
-        ensure!(read.await?.is_none() && calls.get() == 2, "{mode}");
-
-        session.execute(insert).await?;
         let edited = session.transact().run(async |tx| {
             tx.change(&lines, (1, 2), add).await?;
             tx.delete(&lines, (1, 1)).await?;

@@ -85,7 +85,7 @@ impl<'s> Draft<'s> {
             }
             // The read has happened above, so this only finds the row.
             let drafted = self.rows.get_mut(&row.name(is_static)).expect("the row was read");
-            drafted.extend_life(row)?;
+            drafted.extend_life(row).await?;
             for edited in edit.of_part(is_static) {
                 let MappedColumn { name, index, kind, counts, .. } = &edited.column;
                 // The edit of a `CausalSet` has its counts, which a set does not store.
@@ -146,7 +146,7 @@ impl<'s> Draft<'s> {
 
     /// Returns the conditions. Every row has one, even if it is only overwritten.
     pub(super) fn checks(&self) -> Vec<Write> {
-        self.rows.values().filter_map(DraftRow::check).collect()
+        self.rows.values().flat_map(DraftRow::checks).collect()
     }
 
     pub(super) fn writes(&self) -> Vec<Write> {
@@ -228,42 +228,48 @@ impl<'s> DraftRow<'s> {
     }
 
     /// Chooses the expiry of an edit by the table in `expiry`, and renews the row if needed.
-    fn extend_life(&mut self, row: &RowEditor<'_>) -> Result<(), TableError> {
+    async fn extend_life(&mut self, row: &RowEditor<'_>) -> Result<(), TableError> {
         let Some(wanted) = row.wanted_expiry(&self.stored.row)? else { return Ok(()) };
         if let Some(current @ Expiry::At(_)) = self.expiry {
             if current >= wanted {
                 return Ok(());
             }
-            let names: Vec<_> = self.stored.columns.iter().map(|each| each.name.clone()).collect();
-            for name in names {
-                let value = self.observe(&name)?;
-                self.written.insert(name, value);
+            // In a permanent row, `current` is only that of an earlier edit.
+            if matches!(self.stored.expiry, Some(Expiry::At(_))) {
+                Box::pin(self.renew()).await?;
             }
-            self.presence = Presence::Inserted;
         }
         self.expiry = Some(wanted);
         Ok(())
     }
 
-    fn check(&self) -> Option<Write> {
-        let mut values = named(&self.tested);
-        if self.is_static {
-            return (!values.is_empty()).then(|| self.editor.check(true, Test::Values(&values)));
+    /// Writes all values again, including those of columns that the session did not know yet.
+    async fn renew(&mut self) -> Result<(), TableError> {
+        let mut added = self.editor.current_columns(self.is_static).await?;
+        added.retain(|(name, _)| self.stored.columns.iter().all(|known| known.name != *name));
+        if !added.is_empty() {
+            let level = Some(Consistency::Serial);
+            let found = self.editor.snapshot_of(added, self.is_static, None, level).await?;
+            self.stored.columns.extend(found.columns);
         }
-        if !self.stored.row.is_live {
-            return Some(self.editor.check(false, Test::NotExists));
+        let names: Vec<_> = self.stored.columns.iter().map(|each| each.name.clone()).collect();
+        for name in names {
+            let value = self.observe(&name)?;
+            self.written.insert(name, value);
         }
-        if values.is_empty() {
-            return Some(self.editor.check(false, Test::Exists));
+        self.presence = Presence::Inserted;
+        Ok(())
+    }
+
+    fn checks(&self) -> Vec<Write> {
+        if !self.is_static && !self.stored.row.is_live {
+            return vec![self.editor.check(false, Test::NotExists)];
         }
-        // Nulls also match a missing row, and one row cannot have IF EXISTS beside other
-        // conditions. Any value proves that the row still exists.
-        if values.iter().all(|(_, value)| value.is_none()) {
-            let mut columns = self.stored.columns.iter();
-            let proof = columns.find(|column| column.values[0].is_some() && !is_disputed(column));
-            values.extend(proof.map(|column| (column.name.as_str(), column.values[0].clone())));
-        }
-        Some(self.editor.check(false, Test::Values(&values)))
+        // Nulls also match a missing row.
+        let exists = (!self.is_static).then_some(Test::Exists);
+        let values = named(&self.tested);
+        let same = (!values.is_empty()).then_some(Test::Values(&values));
+        exists.into_iter().chain(same).map(|test| self.editor.check(self.is_static, test)).collect()
     }
 
     fn write(&self) -> Option<Write> {
