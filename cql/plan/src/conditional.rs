@@ -60,20 +60,21 @@ pub struct BindInputs {
     pub operation: u64,
 }
 
-/// All conditions on one row.
-#[derive(Debug, Clone)]
+/// All conditions on one row, with the positions of their statements in the batch.
+#[derive(Debug, Clone, Default)]
 pub(super) struct RowConditions {
-    pub(super) condition: RowCondition,
-    /// The positions of their statements in the batch. Tests of columns have one each.
-    pub(super) statements: Vec<u16>,
+    pub(super) exists: Vec<u16>,
+    pub(super) not_exists: Vec<u16>,
+    pub(super) tests: Vec<ColumnTest>,
+    /// One for each of `tests`.
+    pub(super) tested_by: Vec<u16>,
 }
 
-/// What conditions require of a row.
-#[derive(Debug, Clone)]
-pub(super) enum RowCondition {
-    Exists,
-    NotExists,
-    Columns(Vec<ColumnTest>),
+impl RowConditions {
+    /// Whether a condition is IF EXISTS or IF NOT EXISTS.
+    pub(super) fn tests_existence(&self) -> bool {
+        !self.exists.is_empty() || !self.not_exists.is_empty()
+    }
 }
 
 impl ConditionalPlan {
@@ -186,16 +187,15 @@ impl ConditionalPlan {
 
     fn failed(&self, found: &FoundRows, format: &ResultFormat) -> Result<BTreeSet<u16>, PlanError> {
         let mut failed = BTreeSet::new();
-        for (key, RowConditions { condition, statements }) in &self.conditions {
+        for (key, conditions) in &self.conditions {
             let row = found.shown(key, self.table.conflict);
-            match condition {
-                RowCondition::Exists if format.live_versions(key, &row) > 0 => {}
-                RowCondition::NotExists if format.live_versions(key, &row) == 0 => {}
-                RowCondition::Exists | RowCondition::NotExists => failed.extend(statements),
-                RowCondition::Columns(tests) => {
-                    let tests = format.failed_tests(key, &row, tests)?;
-                    failed.extend(tests.into_iter().map(|at| statements[at]));
-                }
+            if conditions.tests_existence() {
+                let exists = format.live_versions(key, &row) > 0;
+                failed.extend(if exists { &conditions.not_exists } else { &conditions.exists });
+            }
+            if !conditions.tests.is_empty() {
+                let tests = format.failed_tests(key, &row, &conditions.tests)?;
+                failed.extend(tests.into_iter().map(|at| conditions.tested_by[at]));
             }
         }
         Ok(failed)

@@ -1,16 +1,16 @@
 //! Collects the conditions and the changes of a statement or batch, by CQL partition.
 
-use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use schema::access::{Permission, Resource};
 use schema::{ColumnId, PartitionPrefix, RowKey, Table};
 
 use super::answer::FormatInputs;
 use super::bind::BoundValues;
 use super::changes::ChangesOp;
 use super::condition::ConditionPlan;
-use super::conditional::{BindInputs, ConditionalPlan, RowCondition, RowConditions};
+use super::conditional::{BindInputs, ConditionalPlan, RowConditions};
 use super::context::BindContext;
 use super::error::{ConditionError, PlanError};
 use super::expiry::expiry_clock_us;
@@ -121,16 +121,21 @@ impl ConditionalBinder {
 
     /// Returns the plan that makes the changes if the conditions hold.
     pub(super) fn finish(mut self, request: &BindContext<'_>) -> Result<Plan, PlanError> {
-        if self.partitions.len() <= 1 {
-            let only = self.partitions.pop().map(|binder| Box::new(binder.finish(request)));
-            return Ok(only.map_or(Plan::Nothing, Plan::Conditional));
-        }
         // Each statement computes with the value from before the batch. A transfer from an account
         // to itself would therefore only add the amount.
         for binder in &self.partitions {
             if let Some(column) = binder.changes.column_computed_twice() {
                 return Err(ConditionError::ComputedTwice { column: column.name.clone() }.into());
             }
+        }
+        if self.partitions.len() <= 1 {
+            let only = self.partitions.pop().map(|binder| Box::new(binder.finish(request)));
+            return Ok(only.map_or(Plan::Nothing, Plan::Conditional));
+        }
+        // The errors of a write describe the rows that it has found, even if it has no condition.
+        for PartitionBinder { table, .. } in &self.partitions {
+            let resource = Resource::table(&table.keyspace, &table.name);
+            request.rights.require(Permission::Select, &resource)?;
         }
         let partitions = self.partitions.into_iter().map(|binder| binder.finish(request));
         Ok(Plan::Transaction(Box::new(TransactionPlan::new(partitions.collect()))))
@@ -195,51 +200,22 @@ impl PartitionBinder {
         key: &RowKey,
         values: &BoundValues<'_>,
     ) -> Result<(), PlanError> {
-        let columns = match condition {
-            ConditionPlan::Exists => {
-                return self.require(key.clone(), RowCondition::Exists, position);
-            }
-            ConditionPlan::NotExists => {
-                return self.require(key.clone(), RowCondition::NotExists, position);
-            }
-            ConditionPlan::Columns(columns) => columns,
+        let ConditionPlan::Columns(columns) = condition else {
+            let row = self.conditions.entry(key.clone()).or_default();
+            let is_required = matches!(condition, ConditionPlan::Exists);
+            if is_required { &mut row.exists } else { &mut row.not_exists }.push(position);
+            return refuse_mixed(row);
         };
         for column in columns {
             let test = column.bind(values, &mut self.terms)?;
             let key = if column.is_static { key.partition().static_row() } else { key.clone() };
-            self.require(key, RowCondition::Columns(vec![test]), position)?;
+            let row = self.conditions.entry(key).or_default();
+            row.tests.push(test);
+            row.tested_by.push(position);
+            refuse_mixed(row)?;
             self.tested.push(column.column);
         }
         Ok(())
-    }
-
-    /// Adds a condition on a row. All conditions on one row must be of one kind.
-    fn require(
-        &mut self,
-        key: RowKey,
-        condition: RowCondition,
-        position: u16,
-    ) -> Result<(), PlanError> {
-        use RowCondition::{Columns, Exists, NotExists};
-        let known = match self.conditions.entry(key) {
-            Entry::Occupied(known) => known.into_mut(),
-            Entry::Vacant(place) => {
-                place.insert(RowConditions { condition, statements: vec![position] });
-                return Ok(());
-            }
-        };
-        known.statements.push(position);
-        let kinds = match (&mut known.condition, condition) {
-            (Columns(tests), Columns(more)) => {
-                tests.extend(more);
-                return Ok(());
-            }
-            (Exists, Exists) | (NotExists, NotExists) => return Ok(()),
-            (Exists, NotExists) | (NotExists, Exists) => "IF EXISTS and IF NOT EXISTS conditions",
-            (Columns(_), Exists) | (Exists, Columns(_)) => "IF conditions and IF EXISTS",
-            (Columns(_), NotExists) | (NotExists, Columns(_)) => "IF conditions and IF NOT EXISTS",
-        };
-        Err(ConditionError::Mixed { kinds }.into())
     }
 
     /// Returns the columns of a result that was not applied: all of them after IF EXISTS or IF NOT
@@ -247,11 +223,21 @@ impl PartitionBinder {
     fn shown(&self) -> Vec<ColumnId> {
         let is_batch = self.changes.is_batch();
         let columns = self.table.columns.iter();
-        if self.conditions.values().any(|it| !matches!(it.condition, RowCondition::Columns(_))) {
+        if self.conditions.values().any(RowConditions::tests_existence) {
             return columns.map(|column| column.id).collect();
         }
         let key = columns.filter(|column| is_batch && column.kind.is_key()).map(|column| column.id);
         let mut seen = BTreeSet::new();
         key.chain(self.tested.iter().copied().filter(|id| seen.insert(id.0))).collect()
     }
+}
+
+/// Refuses IF NOT EXISTS beside another kind of condition on the same row.
+fn refuse_mixed(row: &RowConditions) -> Result<(), PlanError> {
+    let kinds = match (row.not_exists.is_empty(), row.exists.is_empty(), row.tests.is_empty()) {
+        (false, false, _) => "IF EXISTS and IF NOT EXISTS conditions",
+        (false, _, false) => "IF conditions and IF NOT EXISTS",
+        _ => return Ok(()),
+    };
+    Err(ConditionError::Mixed { kinds }.into())
 }

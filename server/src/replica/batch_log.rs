@@ -223,7 +223,7 @@ impl BatchLog {
             tracing::warn!(%error, "could not read the batch log: deleted rows are not purged");
             kept.is_unread = true;
         }
-        let state = Arc::new(Shared { kept: Mutex::new(kept), came: Notify::new() });
+        let state = Arc::new(Shared { kept: Mutex::new(kept), ..Shared::default() });
         Self { engine, commits, state }
     }
 

@@ -110,6 +110,10 @@ fn each_written_table_needs_modify_and_a_checked_one_only_select() -> Result<()>
     }
     expect_state(&mut admin, "lww", [30, 0], 0)?;
     assert_eq!(result(&mut user, &batch(&checks))?, APPLIED);
+    admin.run("REVOKE SELECT ON lww.transfers FROM u")?;
+    let blind = [checks[0].clone(), "DELETE FROM lww.transfers WHERE id = 1".to_owned()];
+    assert_eq!(user.refusal(&batch(&blind))?.code, UNAUTHORIZED);
+    admin.run("GRANT SELECT ON lww.transfers TO u")?;
     assert_eq!(result(&mut user, &checked_transfer)?, APPLIED);
     expect_state(&mut admin, "lww", [0, 30], 1)?;
     cluster.finish()

@@ -328,7 +328,7 @@ async fn lose_responses(cluster: &Cluster) -> Result<()> {
     let recovered = hasty.transact().once(&transfers, (1,)).run(async |tx| {
         if !is_first.replace(false) {
             cluster.links().heal();
-            wait_until_received(60).unwrap();
+            wait_until_received(60).expect("the transfer arrives");
             return payment.edit(&hasty, &tx).await;
         }
         let result = payment.edit(&hasty, &tx).await;

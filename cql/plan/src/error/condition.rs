@@ -82,7 +82,7 @@ pub enum ConditionError {
     #[error("the transaction writes at least {bytes} bytes, and the limit is {max}")]
     TooLarge { bytes: usize, max: usize },
     #[error(
-        "two statements of the transaction compute {column} in the same row, and the second would \
+        "two statements of the batch compute {column} in the same row, and the second would \
          replace the result of the first: combine them into one"
     )]
     ComputedTwice { column: String },

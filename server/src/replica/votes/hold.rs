@@ -11,7 +11,7 @@ use ring::register::Version;
 use ring::serial::Ballot;
 use serde::{Deserialize, Serialize};
 
-use super::{GroupId, ProposedRows};
+use super::{GroupId, GroupState, ProposedRows};
 use crate::replica::Replica;
 use crate::row_list::RowList;
 use crate::store::engine::EngineError;
@@ -85,7 +85,7 @@ impl Replica {
     pub fn stored_holds(&self) -> Result<Vec<StoredHold>, EngineError> {
         let mut holds = Vec::new();
         self.visit_groups(|group, state| {
-            for proposal in state.iter().flat_map(|state| state.proposals()) {
+            for proposal in state.iter().flat_map(GroupState::proposals) {
                 holds.extend(proposal.value.hold().map(|hold| StoredHold {
                     group,
                     ballot: proposal.ballot,

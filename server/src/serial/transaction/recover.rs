@@ -106,7 +106,7 @@ impl Serial {
         match recovered {
             Ok(()) => self.counters.transactions_recovered.increment(),
             Err(error) => {
-                tracing::debug!(group = ?term.group.id, %error, "a transaction stays open")
+                tracing::debug!(group = ?term.group.id, %error, "a transaction stays open");
             }
         }
     }

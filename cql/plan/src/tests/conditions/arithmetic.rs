@@ -51,7 +51,7 @@ fn arithmetic_combines_with_other_assignments_static_columns_and_batches() {
             (&bump, "w: false | 2"),
             (&select("v, w, s, ttl(w)"), "b | 2 | 6 | 9"),
             // Each statement of a batch computes with the values from before the batch.
-            (&batch(&[&update("w += 1"), &update("w += 10, v += 'c'"), of_static]), "true"),
+            (&batch(&[&update("w = 5"), &update("w += 10, v += 'c'"), of_static]), "true"),
             (&select("v, w, s"), "bc | 12 | 11"),
         ]);
     }
@@ -88,6 +88,7 @@ fn a_failed_or_unset_operation_changes_nothing() {
             (update("w = 3, w = w + 1"), &[], "Multiple definitions"),
             (batch(&[&plain, &update("v = 'x'")]), &[], "such as IF EXISTS"),
             (plain.clone(), &[], "such as IF EXISTS"),
+            (batch(&[&update("w -= 1"), &update("w += 1")]), &[], "compute w in the same row"),
         ] {
             let result = replica.run_with(&text, values);
             assert!(result.contains(wanted), "{mode}: {text}: {result}");
