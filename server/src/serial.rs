@@ -49,6 +49,7 @@ pub use self::execute::SerialOutcome;
 pub use self::message::Failure;
 use self::queue::Queues;
 use self::term::Terms;
+use self::transaction::Waiters;
 pub use self::view::PartitionView;
 use crate::clock::{Clock, HybridClock, Random};
 use crate::cluster::Cluster;
@@ -77,6 +78,7 @@ pub struct Serial {
     counters: SerialCounters,
     terms: Terms,
     queues: Queues,
+    waiters: Waiters,
     runtime: Handle,
 }
 
@@ -146,6 +148,7 @@ impl Serial {
             counters: SerialCounters::default(),
             terms: Terms::default(),
             queues: Queues::default(),
+            waiters: Waiters::default(),
             runtime: Handle::current(),
         }
     }

@@ -104,6 +104,11 @@ impl ConditionalPlan {
         &self.ranges
     }
 
+    /// Whether there are conditions. A partition of a transaction may have none.
+    pub fn has_conditions(&self) -> bool {
+        !self.conditions.is_empty()
+    }
+
     /// The inputs that the statement was bound with.
     pub fn inputs(&self) -> BindInputs {
         self.inputs

@@ -40,13 +40,14 @@ pub(super) async fn wait_for_decisions(replica: &Arc<Replica>) -> Result<(), Bac
 /// Returns the keys of the decisions. A recovery changes the ballot of a decision, but not its key.
 async fn stored_decisions(replica: &Arc<Replica>) -> Result<BTreeSet<Bytes>, BackupError> {
     let holds = replica.read_in_pool(Replica::stored_holds).await?;
-    let decisions = holds.into_iter().filter(|stored| matches!(stored.hold, Hold::Decision(_)));
+    let decisions = holds.into_iter().filter(|stored| matches!(stored.hold, Hold::Decision { .. }));
     Ok(decisions.map(|stored| stored.key).collect())
 }
 
 #[cfg(test)]
 mod tests {
     use ring::StoreId;
+    use ring::register::{Generation, Version};
     use ring::serial::{Ballot, Progress, Proposal};
     use schema::testing::host;
     use schema::{DecisionGroups, TableEpoch};
@@ -63,7 +64,8 @@ mod tests {
     /// Stores the only decision of a group, under the ballot with this counter.
     async fn decide(replica: &Replica, partition: u16, counter: u64) {
         let ballot = Ballot { since: 0, counter, host: host(1), store: StoreId(1) };
-        let value = ProposedRows::holding(&Hold::Decision(Vec::new()), 0);
+        let known_in = Version { generation: Generation::FIRST, epoch: 1 };
+        let value = ProposedRows::holding(&Hold::Decision { known_in, partitions: Vec::new() }, 0);
         let proposal = Proposal { ballot, sequence: 0, key: partition.to_string().into(), value };
         let progress = Progress::default();
         let vote = Vote::Accept { proposal, is_established: true, progress, commits: false };

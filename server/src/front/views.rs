@@ -159,7 +159,7 @@ impl Front {
             let key = RowKey::read(stored.key).map_err(|_| ViewFailure)?;
             let transaction = match stored.hold {
                 Hold::Lock(owner) => RowKey::read(owner.transaction).map_err(|_| ViewFailure)?,
-                Hold::Decision(_) => key.clone(),
+                Hold::Decision { .. } => key.clone(),
             };
             let proposer = stored.ballot.host;
             Ok(TransactionHold { key, transaction, proposer, created_us: stored.created_us })

@@ -66,7 +66,7 @@ pub enum SerialError {
          follow"
     )]
     Unfinished { required: u32 },
-    #[error("too many transactions are running in one ring partition")]
+    #[error("too many transactions are running on a replica")]
     TooManyHolds,
 }
 

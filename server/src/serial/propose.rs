@@ -112,7 +112,10 @@ impl Serial {
         if !rows.is_empty() {
             // The value is chosen. The acceptors that could not know that need a commit.
             for host in peers.into_iter().chain([me]).filter(|host| !chooses(*host)) {
-                round.calls.push(self.ask(&term.group, host, Request::Commit(rows.clone())));
+                // Only a vote may use the disk's reserve, without which the group could be blocked.
+                let commit =
+                    if is_established { Request::Commit(rows.clone()) } else { accept(true) };
+                round.calls.push(self.ask(&term.group, host, commit));
             }
             let is_committed = |round: &Round| {
                 plant!(self.faults, RowsAtOne, {

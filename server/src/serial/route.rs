@@ -112,6 +112,7 @@ impl Serial {
             }
             let group = Group::of_row(&self.cluster, &key);
             let group = group.ok_or(SerialError::TableEnded)?;
+            let _room = self.admit_waiter(&action, body.len())?;
             if proposer != me {
                 let is_write = action.is_write();
                 let body = Bytes::copy_from_slice(body);

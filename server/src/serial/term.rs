@@ -79,6 +79,11 @@ impl Term {
     pub(super) fn is_ended(&self) -> bool {
         self.is_ended.load(Ordering::Acquire)
     }
+
+    /// Returns whether the term had not ended before.
+    pub(super) fn end(&self) -> bool {
+        !self.is_ended.swap(true, Ordering::AcqRel)
+    }
 }
 
 impl TermError {
@@ -149,7 +154,7 @@ impl Serial {
     /// Ends a term after a failure. A term that is only full goes on, so that its locks can end.
     pub(super) fn end_term(&self, term: &Term, error: TermError) {
         if error.cause() != Failure::TooManyHolds
-            && !term.is_ended.swap(true, Ordering::AcqRel)
+            && term.end()
             && let Failure::Rejected(ballot) = error.cause()
         {
             self.counters.preempted.increment();

@@ -27,12 +27,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use plan::{TRANSACTION_BYTES_MAX, TransactionPlan};
 use repair::logged::BatchId;
+use ring::register::{RegisterValue as _, Version};
+use ring::serial::transaction::Claim;
 use schema::RowKey;
+use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::Instant;
 
 pub(super) use self::lock::Unlock;
 use super::group::Group;
-use super::message::Failure;
+use super::message::{Failure, ForwardedAction};
 use super::propose::Purpose;
 use super::queue::{Action, Statement};
 use super::term::{Term, TermError};
@@ -49,6 +52,25 @@ const HELD_TRANSACTIONS_MAX: usize = 4;
 
 /// A lock or a decision is left to its leader for this long.
 const RECOVER_AFTER: Duration = Duration::from_millis(500);
+
+/// The maximum number of forwarded transactions on one node, and of forwarded claims that wait.
+const WAITERS_MAX: usize = 1_024;
+
+/// A request counts towards [`WAITERS_MAX`] once for each this many bytes.
+const WAITER_UNIT_BYTES: usize = 16 << 10;
+
+/// Limits the forwarded requests that may wait for a lock. They must not fill an internode
+/// connection, because the votes and the unlock that they wait for use it too.
+pub(super) struct Waiters {
+    transactions: Semaphore,
+    claims: Semaphore,
+}
+
+impl Default for Waiters {
+    fn default() -> Self {
+        Self { transactions: Semaphore::new(WAITERS_MAX), claims: Semaphore::new(WAITERS_MAX) }
+    }
+}
 
 /// A lock or a decision that a term holds.
 #[derive(Debug, Clone)]
@@ -127,11 +149,38 @@ impl Serial {
         }
         let rows: Vec<Bytes> = match held.map(|held| &*held.hold) {
             None => vec![value.rows.clone()],
-            Some(Hold::Decision(all)) => all.iter().map(|decided| decided.rows.clone()).collect(),
+            Some(Hold::Decision { partitions, .. }) => {
+                partitions.iter().map(|decided| decided.rows.clone()).collect()
+            }
             Some(Hold::Lock(_)) => return,
         };
         let id = BatchId::new(value.created_us, self.random.next_u64());
         Box::pin(log.retain_conditional(keyspace, id, &rows)).await;
+    }
+
+    /// Admits a forwarded request of this size that may wait for a lock, until the permit is dropped.
+    pub(super) fn admit_waiter(
+        &self,
+        action: &ForwardedAction,
+        bytes: usize,
+    ) -> Result<Option<SemaphorePermit<'_>>, SerialError> {
+        let room = match action {
+            ForwardedAction::Transaction { .. } => &self.waiters.transactions,
+            ForwardedAction::Lock { claim: Claim::Wait | Claim::Test, .. } => &self.waiters.claims,
+            _ => return Ok(None),
+        };
+        let units = u32::try_from(bytes.div_ceil(WAITER_UNIT_BYTES).min(WAITERS_MAX));
+        let permit = room.try_acquire_many(units.unwrap_or(u32::MAX));
+        permit.map(Some).map_err(|_| SerialError::TooManyHolds)
+    }
+
+    /// Whether the table epoch of a key, which the metadata version `known_in` had, is gone. That
+    /// includes the ones that a forced reform of the cluster has lost.
+    fn has_ended(&self, key: &RowKey, known_in: Version) -> bool {
+        self.cluster.snapshot().is_some_and(|snapshot| {
+            snapshot.value.version() >= known_in
+                && snapshot.table_of_group(key.table_epoch()).is_none()
+        })
     }
 
     /// The limit on the rows of one transaction. A promise must have room for all held proposals.

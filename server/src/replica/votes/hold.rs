@@ -22,7 +22,12 @@ pub enum Hold {
     /// The proposal's CQL partition belongs to a transaction.
     Lock(LockOwner),
     /// The transaction with the proposal's key is committed.
-    Decision(Vec<DecidedRows>),
+    Decision {
+        /// See [`LockOwner::known_in`].
+        known_in: Version,
+        /// What it writes.
+        partitions: Vec<DecidedRows>,
+    },
 }
 
 /// The transaction that has a lock.
@@ -30,7 +35,7 @@ pub enum Hold {
 pub struct LockOwner {
     /// The key of its decision: the decision groups' table epoch, a token and a random id.
     pub transaction: Bytes,
-    /// A version of the metadata that has those decision groups.
+    /// A version of the metadata that has those decision groups and the tables of the transaction.
     pub known_in: Version,
 }
 
@@ -113,7 +118,10 @@ mod tests {
         let decided = DecidedRows { partition: "p".into(), rows: "r".into() };
         for (hold, golden) in [
             (lock, [&b"\0\x01t"[..], &generation, &[9]].concat()),
-            (Hold::Decision(vec![decided]), b"\x01\x01\x01p\x01r".to_vec()),
+            (
+                Hold::Decision { known_in, partitions: vec![decided] },
+                [&[1][..], &generation, b"\x09\x01\x01p\x01r"].concat(),
+            ),
         ] {
             let value = ProposedRows::holding(&hold, 1);
             let len = u64::try_from(golden.len()).unwrap().to_be_bytes();

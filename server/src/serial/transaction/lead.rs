@@ -15,9 +15,9 @@ use futures::future::{BoxFuture, join_all};
 use parking_lot::Mutex;
 use plan::TransactionPlan;
 use ring::HostId;
-use ring::register::RegisterValue as _;
+use ring::register::{RegisterValue as _, Version};
 use ring::serial::transaction::{Claim, LockAnswer, Locking, Step};
-use schema::{EpochState, RowKey, TableId};
+use schema::RowKey;
 use tokio::time::{Instant, sleep, timeout_at};
 use types::Consistency;
 
@@ -108,18 +108,18 @@ impl Serial {
     pub(super) async fn finish(
         self: &Arc<Self>,
         term: &Term,
-        transaction: &Bytes,
+        owner: &LockOwner,
         decided: &[DecidedRows],
         client: Option<(Consistency, HostId)>,
     ) -> Result<(), SerialError> {
         let release = || {
-            term.holds.lock().release(transaction, &mut term.progress.lock());
+            term.holds.lock().release(&owner.transaction, &mut term.progress.lock());
             term.needs_release.store(true, Ordering::Release);
         };
         plant!(self.faults, ForgetBeforeRows, release());
         let unlocks = decided.iter().map(|DecidedRows { partition, rows }| {
             let client = client.filter(|_| !rows.is_empty());
-            self.send_unlock(partition, transaction, rows.clone(), client)
+            self.send_unlock(partition, owner, rows.clone(), client)
         });
         let mut outcome = Ok(());
         for unlocked in join_all(unlocks).await {
@@ -138,7 +138,7 @@ impl Serial {
     pub(super) async fn send_unlock(
         self: &Arc<Self>,
         partition: &Bytes,
-        transaction: &Bytes,
+        owner: &LockOwner,
         rows: Bytes,
         client: Option<(Consistency, HostId)>,
     ) -> Result<(), SerialError> {
@@ -147,24 +147,19 @@ impl Serial {
         let (level, origin) = client.unzip();
         let statement = Statement {
             key: key.clone(),
-            action: Action::Unlock(Unlock { transaction: transaction.clone(), rows, level }),
+            action: Action::Unlock(Unlock { transaction: owner.transaction.clone(), rows, level }),
             origin: origin.unwrap_or_else(|| self.cluster.me()),
             deadline: self.step_deadline(),
         };
         match self.route(statement, &Bytes::new()).await {
             // That error also stands for a table epoch that this node does not know yet.
             Err(SerialError::TableEnded) => {
-                let mut has_ended = self.epoch_state(&key) == Some(EpochState::Ended);
+                let mut has_ended = self.has_ended(&key, owner.known_in);
                 plant!(self.faults, FutureMeansEnded, has_ended = true);
                 if has_ended { Ok(()) } else { Err(SerialError::TableEnded) }
             }
             outcome => outcome.map(drop),
         }
-    }
-
-    fn epoch_state(&self, key: &RowKey) -> Option<EpochState> {
-        let table_epoch = key.table_epoch();
-        Some(self.cluster.snapshot()?.epoch_state(TableId(table_epoch.table), table_epoch.epoch))
     }
 }
 
@@ -228,7 +223,7 @@ impl Leader {
         let unlocks = locking.give_up().into_iter().map(|partition| {
             let partition = self.plan.partitions()[partition].partition().as_bytes();
             // If this fails, the partition's proposer ends the lock.
-            serial.send_unlock(partition, &owner.transaction, Bytes::new(), None)
+            serial.send_unlock(partition, &owner, Bytes::new(), None)
         });
         let refusal = async {
             match &outcome {
@@ -271,6 +266,7 @@ impl Leader {
             answers.failed = answers.failed.first().copied().into_iter().collect();
             untested.retain(|_| answers.failed.is_empty());
         });
+        untested.retain(|partition| self.plan.partitions()[*partition].has_conditions());
         let mut error = answers.error.take();
         let mut is_complete = true;
         for (partition, outcome) in self.ask(untested, owner, Claim::Test).await {
@@ -302,8 +298,10 @@ impl Leader {
             }
             term = serial.term(&group, serial.step_deadline()).await.unwrap_or(term);
         });
-        let decided = self.decided_rows(std::mem::take(&mut answers.rows))?;
-        let value = ProposedRows::holding(&Hold::Decision(decided.clone()), serial.clock.wall_us());
+        let known_in = attempt.owner.known_in;
+        let decided = self.decided_rows(std::mem::take(&mut answers.rows), known_in)?;
+        let decision = Hold::Decision { known_in, partitions: decided.clone() };
+        let value = ProposedRows::holding(&decision, serial.clock.wall_us());
         let required = term.group.quorum();
         if !self.tell(Err(SerialError::Unknown { required })) {
             return Err(SerialError::Timeout);
@@ -329,19 +327,23 @@ impl Leader {
             return Ok(Next::Stop);
         });
         let client = Some((self.plan.first().level(), self.origin));
-        self.tell(serial.finish(&term, transaction, &decided, client).await.map(|()| applied));
+        self.tell(serial.finish(&term, &attempt.owner, &decided, client).await.map(|()| applied));
         Ok(Next::Stop)
     }
 
     /// Pairs the locked partitions with their rows, if the transaction may commit.
-    fn decided_rows(&self, rows: Vec<Bytes>) -> Result<Vec<DecidedRows>, SerialError> {
+    fn decided_rows(
+        &self,
+        rows: Vec<Bytes>,
+        known_in: Version,
+    ) -> Result<Vec<DecidedRows>, SerialError> {
         self.serial.check_transaction_size(rows.iter().map(Bytes::len).sum())?;
         let mut decided = Vec::with_capacity(rows.len());
         for (plan, rows) in self.plan.partitions().iter().zip(rows) {
             let key = plan.partition().row(&[]);
             // A transaction that has read a table before its TRUNCATE may have locked another table
             // after it, and would then be both earlier and later than other transactions.
-            if self.serial.epoch_state(&key) != Some(EpochState::Current) {
+            if self.serial.has_ended(&key, known_in) {
                 return Err(SerialError::TableEnded);
             }
             decided.push(DecidedRows { partition: key.into(), rows });
@@ -363,6 +365,10 @@ impl Attempt {
 
 impl Drop for Attempt {
     fn drop(&mut self) {
+        // The decision may be in flight.
+        if std::thread::panicking() {
+            self.term.end();
+        }
         self.end();
     }
 }

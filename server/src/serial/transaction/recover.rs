@@ -10,7 +10,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::{StreamExt, stream};
-use ring::register::RegisterValue as _;
 use ring::serial::transaction::Fate;
 use schema::RowKey;
 use tokio::time::sleep;
@@ -100,7 +99,10 @@ impl Serial {
     /// After a failure, the next round tries again.
     async fn recover_hold(self: &Arc<Self>, term: Arc<Term>, key: Bytes, held: Held) {
         let recovered = match &*held.hold {
-            Hold::Decision(decided) => self.finish(&term, &key, decided, None).await,
+            Hold::Decision { known_in, partitions } => {
+                let owner = LockOwner { transaction: key, known_in: *known_in };
+                self.finish(&term, &owner, partitions, None).await
+            }
             Hold::Lock(owner) => self.recover_lock(&term, &key, owner).await,
         };
         match recovered {
@@ -127,7 +129,7 @@ impl Serial {
             Fate::Committed(rows) => rows,
             Fate::Ended => Bytes::new(),
         };
-        self.send_unlock(partition, &owner.transaction, rows, None).await
+        self.send_unlock(partition, owner, rows, None).await
     }
 
     async fn ask_fate(
@@ -138,11 +140,8 @@ impl Serial {
         plant!(self.faults, LockExpires, return Ok(Fate::Ended));
         let damaged = || SerialError::Declined(Failure::Damaged);
         let key = RowKey::read(owner.transaction.clone()).map_err(|_| damaged())?;
-        let snapshot = self.cluster.snapshot().ok_or(SerialError::Declined(Failure::NotReady))?;
         // A forced reform of the cluster can lose the decision groups, but keep the table.
-        if snapshot.table_of_group(key.table_epoch()).is_none()
-            && snapshot.value.version() >= owner.known_in
-        {
+        if self.has_ended(&key, owner.known_in) {
             return Ok(Fate::Ended);
         }
         let action = Action::Ask(partition.clone());
@@ -157,7 +156,7 @@ impl Serial {
 
 /// Returns the rows that a decision has for a partition.
 fn rows_in(held: &Held, partition: &Bytes) -> Bytes {
-    let Hold::Decision(all) = &*held.hold else { return Bytes::new() };
-    let decided = all.iter().find(|decided| decided.partition == partition);
+    let Hold::Decision { partitions, .. } = &*held.hold else { return Bytes::new() };
+    let decided = partitions.iter().find(|decided| decided.partition == partition);
     decided.map(|decided| decided.rows.clone()).unwrap_or_default()
 }
