@@ -127,7 +127,7 @@ fn a_transaction_with_an_id_applies_once() -> Result<()> {
 
 #[test]
 fn coroutines_run_and_cancel_transactions() -> Result<()> {
-    run_class_on(3, python::DRIVER, "package_transactions.py", "Coroutines")
+    run_class_on(1, python::DRIVER, "package_transactions.py", "Coroutines")
 }
 
 #[test]

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use types::{Consistency, CqlType};
+use types::Consistency;
 
 use super::RowEditor;
 use super::layout::StoredRow;
@@ -78,7 +78,6 @@ impl<'s> Draft<'s> {
         }
         let mut result = None;
         let (value, edit) = row.edit(&current, |value: &mut T| result = Some(change(value)))?;
-        let whole = row.writable_cells(&value)?;
         for is_static in [false, true] {
             if is_static && edit.of_part(true).next().is_none() {
                 continue;
@@ -87,11 +86,9 @@ impl<'s> Draft<'s> {
             let drafted = self.rows.get_mut(&row.name(is_static)).expect("the row was read");
             drafted.extend_life(row).await?;
             for edited in edit.of_part(is_static) {
-                let MappedColumn { name, index, kind, counts, .. } = &edited.column;
-                // The edit of a `CausalSet` has its counts, which a set does not store.
-                let has_counts = counts.is_some() && matches!(kind, CqlType::Set(_));
-                let value = if has_counts { &whole[*index] } else { &edited.value };
-                drafted.written.insert(name.clone(), value.clone());
+                let value =
+                    edited.stored_value().map_err(|why| row.row.unfit::<T>(why.to_string()));
+                drafted.written.insert(edited.column.name.clone(), value?);
             }
             if !exists && !is_static && !edit.is_static() {
                 drafted.presence = Presence::Inserted;

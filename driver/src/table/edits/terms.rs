@@ -269,6 +269,16 @@ impl ColumnEdit {
         matches!(self.terms[..], [Term::Assign(_)])
     }
 
+    /// Returns the value as the column stores it. A set lacks the counts of a `CausalSet`.
+    pub(super) fn stored_value(&self) -> Result<Option<Bytes>, ValueError> {
+        let MappedColumn { kind: CqlType::Set(_), counts: Some(counts), .. } = &self.column else {
+            return Ok(self.value.clone());
+        };
+        let mut elements = entries(counts, self.value.as_ref())?;
+        elements.retain(|_, count| is_in(count_of(count.as_ref())));
+        Ok((!elements.is_empty()).then(|| serialize(elements.len(), elements.keys())))
+    }
+
     pub(super) fn named_terms(&self) -> impl Iterator<Item = (&str, &Term)> {
         self.terms.iter().map(|term| (self.column.name.as_str(), term))
     }

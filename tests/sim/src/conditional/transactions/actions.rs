@@ -91,11 +91,13 @@ impl Transactor {
     async fn write_once(&mut self, effects: &[(RowId, Effect)]) {
         let number = usize::try_from(self.workload.ticks.next_id()).expect("ids are positive");
         let key = (self.workload.tables[1], FIRST_ID_KEY + number);
+        let original = self.steps(effects);
         let mut attempts = Vec::new();
         let mut is_in_doubt = false;
         let mut is_applied = None;
         while is_applied.is_none() && attempts.len() < ATTEMPTS_MAX {
-            match self.attempt(key, effects, &mut attempts).await {
+            // With the latest values, only the id keeps an attempt from applying again.
+            match self.attempt(key, self.steps(effects), &mut attempts).await {
                 Outcome::Applied | Outcome::Committed => is_applied = Some(true),
                 // An earlier attempt may have applied, or may still arrive.
                 Outcome::Failed(_) if is_in_doubt => {
@@ -109,20 +111,19 @@ impl Transactor {
         let Some(is_applied) = is_applied else { return };
         if is_applied && self.random.below(2) == 0 {
             // A client that had lost the result would send this attempt.
-            self.attempt(key, effects, &mut attempts).await;
+            self.attempt(key, original, &mut attempts).await;
         }
         let conclusion = Conclusion { key, attempts, is_applied };
         self.workload.history.borrow_mut().conclusions.push(conclusion);
     }
 
-    /// Each attempt names the latest values, so that only the id keeps it from applying again.
     async fn attempt(
         &mut self,
         key: RowId,
-        effects: &[(RowId, Effect)],
+        mut steps: Vec<Step<RowId>>,
         attempts: &mut Vec<WriteId>,
     ) -> Outcome {
-        let (id, mut steps) = (self.workload.ticks.next_id(), self.steps(effects));
+        let id = self.workload.ticks.next_id();
         attempts.push(id);
         steps.push(insert(key));
         self.send(id, steps, Consistency::Quorum).await

@@ -28,6 +28,8 @@ use crate::writer::{TRIES_MAX, TRY_AGAIN};
 pub(crate) struct Transactor {
     pub(super) workload: Rc<Workload>,
     pub(super) random: Random,
+    /// The consistency level of [`Self::write`].
+    pub(crate) level: Consistency,
     session: Session,
     ledger: Rc<Ledger>,
     record: Tracer,
@@ -38,6 +40,7 @@ impl Transactor {
         Self {
             workload,
             random: Random::seeded(testbed.random.next_u64()),
+            level: Consistency::Quorum,
             session: Session::new(number, testbed),
             ledger: Rc::clone(&testbed.ledger),
             record: testbed.record.clone(),
@@ -49,10 +52,10 @@ impl Transactor {
         self.session.pinned = node;
     }
 
-    /// Sends a transaction at QUORUM, or a conditional statement if there is only one row.
+    /// Sends a transaction, or a conditional statement if there is only one row.
     pub(crate) async fn write(&mut self, effects: &[(RowId, Effect)]) -> Outcome {
         let steps = self.steps(effects);
-        self.send(self.workload.ticks.next_id(), steps, Consistency::Quorum).await
+        self.send(self.workload.ticks.next_id(), steps, self.level).await
     }
 
     /// Reads the rows and writes them all, until such a transaction is applied.

@@ -65,7 +65,7 @@ pub(crate) enum TransactionScenario {
     FormerLeader,
     /// An unlock reaches a former proposer, whose term was replaced.
     FormerProposer,
-    /// An unlock reaches a replica that does not know the table epoch yet.
+    /// A replica that does not know a table epoch yet recovers the decision.
     UnknownEpoch,
     /// Writes fall between the steps of backups, and a backup begins between two unlocks.
     Backups,
@@ -159,8 +159,8 @@ impl TransactionScenario {
     /// The positions of L and P in the replica lists of their rows.
     fn positions(self) -> [usize; 2] {
         match self {
-            Self::FormerLeader => [1, 0],
-            Self::FormerProposer | Self::UnknownEpoch => [0, 1],
+            Self::FormerLeader | Self::UnknownEpoch => [1, 0],
+            Self::FormerProposer => [0, 1],
             _ => [0, 0],
         }
     }
@@ -200,6 +200,10 @@ impl<'a> Cast<'a> {
     async fn warm_up(&self, client: &mut Transactor) -> Result<()> {
         client.pin(Some(self.leader));
         client.write_until_applied(&self.rows).await?;
+        self.until_released().await
+    }
+
+    async fn until_released(&self) -> Result<()> {
         let is_released = || ALL.iter().all(|node| !self.stores_hold(*node, DecisionGroups::TABLE));
         self.until("the release of a decision", is_released).await
     }

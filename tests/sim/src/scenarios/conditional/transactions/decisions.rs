@@ -9,10 +9,11 @@ use super::{ASKED_AFTER, Cast, LOCKED_AFTER, PUTS};
 use crate::conditional::transactions::Transactor;
 use crate::host::address;
 
-/// Extra latency of the commit that stores a decision. P asks its question meanwhile.
-const SLOW_DECISION: Duration = Duration::from_millis(1_300);
+/// Extra latency of the commit that stores a decision. A proposer asks about its lock meanwhile,
+/// and the disk does not count as stalled yet.
+const SLOW_DECISION: Duration = Duration::from_millis(850);
 
-/// The decision waits for L's disk. L can confirm its term without the disk, and must tell P that
+/// The decision waits for L's disk. L can confirm its term without the disk, and must answer that
 /// the transaction is running.
 pub(super) async fn delay(cast: &Cast<'_>, client: &mut Transactor) -> Result<()> {
     let faults = async {

@@ -87,6 +87,8 @@ pub(super) async fn delay_rows(cast: &Cast<'_>, client: &mut Transactor) -> Resu
     cast.hold(proposer, &[lagging]);
     cast.hold(lagging, &[quick]);
     cast.testbed.slow_down(&[proposer], SLOW_COMMIT);
+    // At QUORUM, the level would make the leader wait for a second replica.
+    client.level = Consistency::One;
     let mut has_read = false;
     for _ in 0..ROUNDS {
         let outcome = cast.write_beside(client, PUTS, async { Ok(()) }).await?;

@@ -10,16 +10,19 @@
 use std::time::Duration;
 
 use anyhow::Result;
+use harness::checkers::serializable::Effect;
 use schema::MetadataChange;
 use server::store::simulated::Room;
 use tokio::time::sleep;
 
-use super::{Cast, PUTS};
+use super::{ASKED_AFTER, Cast, PUTS};
 use crate::conditional::transactions::Transactor;
 use crate::host::address;
-use crate::scenarios::conditional::reset_connections;
-use crate::scenarios::{ALL, STEP_MAX};
+use crate::scenarios::ALL;
 use crate::tables::KEYSPACE;
+
+/// The key of a row that only one client uses.
+const SPARE_KEY: usize = 200_000;
 
 /// The time in which all nodes learn that a disk is full.
 const SICK_AFTER: Duration = Duration::from_secs(2);
@@ -32,30 +35,39 @@ pub(super) async fn return_to(cast: &Cast<'_>, client: &mut Transactor, former: 
     commit_without(cast, client, former).await?;
     let has_ended = || !cast.has_decision() || !cast.stores_hold(cast.proposer, cast.tables[1]);
     cast.until("a request to the former proposer", has_ended).await?;
-    discard_unlock(cast);
-    Ok(())
+    discard_unlocks(cast).await
 }
 
-/// The first replica of the second row has missed a `TRUNCATE`, and cannot fetch the metadata.
+/// The first replica of the first row has missed a `TRUNCATE` of the second row's table, and cannot
+/// fetch the metadata. It leads a transaction of its own, and so recovers L's decision.
 pub(super) async fn return_to_outdated(cast: &Cast<'_>, client: &mut Transactor) -> Result<()> {
-    let (testbed, outdated) = (cast.testbed, cast.replicas[1][0]);
+    let (testbed, outdated) = (cast.testbed, cast.replicas[0][0]);
     let others: Vec<u8> = ALL.into_iter().filter(|node| *node != outdated).collect();
+    let own_rows = [cast.rows[0], (cast.rows[0].0, SPARE_KEY)];
+    client.pin(Some(outdated));
+    client.write_until_applied(&own_rows).await?;
+    cast.until_released().await?;
     let (keyspace, name) = (KEYSPACE.to_owned(), cast.rows[1].0.name().to_owned());
     testbed.fabric.refuse_metadata(address(outdated), true);
     testbed.agree(cast.leader, MetadataChange::Truncate { keyspace, name }).await?;
     testbed.until_known(&others).await?;
-    // Its refusals would end P's terms.
-    cast.hold(cast.proposer, &[outdated]);
-    commit_without(cast, client, outdated).await?;
-    // The decision stays for as long as the replica refuses the unlock.
-    testbed.until_at_most(STEP_MAX, || !cast.has_decision()).await;
-    discard_unlock(cast);
-    Ok(())
+    cast.warm_up(client).await?;
+    let faults = async {
+        cast.stop_at_second_unlock().await?;
+        cast.hold(cast.proposer, &cast.replicas[0]);
+        Ok(())
+    };
+    cast.write_half_locked(client, PUTS, faults).await?;
+    client.pin(Some(outdated));
+    client.write(&own_rows.map(|row| (row, Effect::Check))).await;
+    // The decision must stay for as long as that replica cannot send the unlock.
+    sleep(2 * ASKED_AFTER).await;
+    discard_unlocks(cast).await
 }
 
-/// The held unlock would otherwise arrive, and hide that the decision was released too early.
-fn discard_unlock(cast: &Cast<'_>) {
-    reset_connections(cast.testbed, &[cast.leader], &[cast.proposer]);
+/// L would otherwise write the second row, and hide that the decision was released too early.
+async fn discard_unlocks(cast: &Cast<'_>) -> Result<()> {
+    cast.testbed.cut_power(&[cast.leader]).await
 }
 
 async fn commit_without(cast: &Cast<'_>, client: &mut Transactor, sick: u8) -> Result<()> {
