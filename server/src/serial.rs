@@ -48,6 +48,7 @@ pub use self::error::SerialError;
 pub use self::execute::SerialOutcome;
 pub use self::message::Failure;
 use self::queue::Queues;
+use self::route::LastTransaction;
 use self::term::Terms;
 use self::transaction::Waiters;
 pub use self::view::PartitionView;
@@ -79,6 +80,7 @@ pub struct Serial {
     terms: Terms,
     queues: Queues,
     waiters: Waiters,
+    last_transaction: LastTransaction,
     runtime: Handle,
 }
 
@@ -149,6 +151,7 @@ impl Serial {
             terms: Terms::default(),
             queues: Queues::default(),
             waiters: Waiters::default(),
+            last_transaction: LastTransaction::default(),
             runtime: Handle::current(),
         }
     }

@@ -2,7 +2,7 @@
 //!
 //! One task serves each key that has statements, so the clients of one lock do not compete for
 //! ballots. The task ends, and its queue is removed, when no statement is left. While a transaction
-//! has locked the key, the statements keep their order, and only unlocks run.
+//! has locked the key, the statements stay in the queue, and only unlocks run.
 //!
 //! Invariant: a statement that has timed out is reported as not written only if it was withdrawn
 //! before its evaluation.
@@ -27,7 +27,7 @@ use super::execute::SerialOutcome;
 use super::group::Group;
 use super::propose::Commits;
 use super::select::Selection;
-use super::transaction::Unlock;
+use super::transaction::{COMMIT_TIME_DIVISOR, Unlock};
 use super::{Serial, SerialError};
 use crate::replica::LockOwner;
 
@@ -63,6 +63,8 @@ pub(super) enum Action {
     Transaction(Arc<TransactionPlan>, Bytes),
     Lock {
         plan: Arc<ConditionalPlan>,
+        /// Keeps the whole plan for the other locks of the transaction; see `route`.
+        _whole: Arc<TransactionPlan>,
         owner: LockOwner,
         claim: Claim,
     },
@@ -78,6 +80,8 @@ pub(super) type Answer = Result<(SerialOutcome, Option<Commits>), SerialError>;
 /// A statement in a queue.
 pub(super) struct Waiting {
     pub(super) statement: Statement,
+    /// When its client stops waiting, if that waits for as long as for a write.
+    turn: Instant,
     /// Set by the evaluation or by the timeout, whichever comes first.
     is_taken: Arc<AtomicBool>,
     sender: oneshot::Sender<Answer>,
@@ -195,7 +199,11 @@ impl Queues {
         if lane.len() >= QUEUE_MAX {
             return Err(SerialError::QueueFull);
         }
-        lane.push_back(waiting);
+        // The transaction that began first gets the lock first. It is the most likely to have other
+        // locks, for which further transactions wait.
+        let overtakes = matches!(waiting.statement.action, Action::Lock { .. });
+        let later = lane.iter().rev().take_while(|other| overtakes && other.turn > waiting.turn);
+        lane.insert(lane.len() - later.count(), waiting);
         if !queue.unlocks.is_empty() {
             queue.waiter = None;
         }
@@ -287,9 +295,13 @@ impl Serial {
         let key = statement.key.clone();
         let deadline = statement.deadline;
         let tally = statement.level().map(|level| group.tally(level, statement.origin));
+        let turn = match statement.action {
+            Action::Lock { .. } => deadline + self.timeouts.write / COMMIT_TIME_DIVISOR,
+            _ => self.step_deadline(),
+        };
         let is_taken = Arc::<AtomicBool>::default();
         let (sender, receiver) = oneshot::channel();
-        if self.queues.push(Waiting { statement, is_taken: Arc::clone(&is_taken), sender })? {
+        if self.queues.push(Waiting { statement, turn, is_taken: Arc::clone(&is_taken), sender })? {
             self.runtime.spawn(Arc::clone(self).serve_key(key));
         } else {
             self.counters.contended.increment();

@@ -9,10 +9,11 @@
 //! Invariant: a statement goes to a second replica only if the first one certainly did not propose
 //! it.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use plan::{ConditionalPlan, Plan, TransactionPlan};
 use ring::HostId;
 use schema::RowKey;
@@ -38,6 +39,23 @@ const ANSWER_EARLY_DIVISOR: u32 = 20;
 /// proposer could otherwise apply it long after the coordinator has reported a timeout. The time
 /// that a statement has waited for its coordinator is unknown, and has no such bound.
 const CLOCK_SKEW_MAX: Duration = Duration::from_secs(10);
+
+/// The id and the plan of the transaction that was last bound for a forwarded lock. The locks of a
+/// transaction arrive together, and each would otherwise bind all of its statements.
+#[derive(Default)]
+pub(super) struct LastTransaction(Mutex<(Bytes, Weak<TransactionPlan>)>);
+
+impl LastTransaction {
+    fn of(&self, transaction: &Bytes) -> Option<Arc<TransactionPlan>> {
+        let (id, plan) = &*self.0.lock();
+        plan.upgrade().filter(|_| id == transaction)
+    }
+
+    fn remember(&self, transaction: &Bytes, plan: Arc<TransactionPlan>) -> Arc<TransactionPlan> {
+        *self.0.lock() = (transaction.clone(), Arc::downgrade(&plan));
+        plan
+    }
+}
 
 impl Serial {
     /// Executes a client's conditional statement. `encoded` is the form in which another node can
@@ -118,7 +136,7 @@ impl Serial {
                 let body = Bytes::copy_from_slice(body);
                 return self.send_forwarded(&group, proposer, body, is_write, deadline).await;
             }
-            let action = bound(action, &key, bind)?;
+            let action = bound(action, &key, &self.last_transaction, bind)?;
             self.execute_here(&group, Statement { key, action, origin, deadline }).await
         };
         let mut body = Body::from_iter([encode(&outcome.await)]);
@@ -258,6 +276,7 @@ impl Serial {
 fn bound(
     action: ForwardedAction,
     key: &RowKey,
+    last: &LastTransaction,
     bind: impl FnOnce(&[u8]) -> Result<Plan, String>,
 ) -> Result<Action, SerialError> {
     let bind = |request: &[u8]| bind(request).map_err(SerialError::Invalid);
@@ -273,13 +292,17 @@ fn bound(
             }
             _ => None,
         },
-        ForwardedAction::Lock { request, owner, claim } => match bind(&request)? {
-            Plan::Transaction(all) => {
-                let plan = all.partitions().iter().find(|plan| has_key(plan));
-                plan.map(|plan| Action::Lock { plan: Arc::clone(plan), owner, claim })
-            }
-            _ => None,
-        },
+        ForwardedAction::Lock { request, owner, claim } => {
+            let whole = match last.of(&owner.transaction) {
+                Some(whole) => whole,
+                None => match bind(&request)? {
+                    Plan::Transaction(whole) => last.remember(&owner.transaction, whole.into()),
+                    _ => return Err(SerialError::TableEnded),
+                },
+            };
+            let plan = whole.partitions().iter().find(|plan| has_key(plan)).cloned();
+            plan.map(|plan| Action::Lock { plan, _whole: whole, owner, claim })
+        }
         ForwardedAction::Read(selection) => Some(Action::Read(selection)),
         ForwardedAction::Unlock(unlock) => Some(Action::Unlock(unlock)),
         ForwardedAction::Ask(partition) => Some(Action::Ask(partition)),

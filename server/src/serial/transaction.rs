@@ -50,6 +50,9 @@ const HOLDS_MAX: usize = 64;
 /// Together they may have this many times the size of the largest transaction.
 const HELD_TRANSACTIONS_MAX: usize = 4;
 
+/// One part in this many of the client's timeout is kept for the decision and the unlocks.
+pub(super) const COMMIT_TIME_DIVISOR: u32 = 4;
+
 /// A lock or a decision is left to its leader for this long.
 const RECOVER_AFTER: Duration = Duration::from_millis(500);
 

@@ -21,7 +21,7 @@ use schema::RowKey;
 use tokio::time::{Instant, sleep, timeout_at};
 use types::Consistency;
 
-use super::Unlock;
+use super::{COMMIT_TIME_DIVISOR, Unlock};
 use crate::faults::plant;
 use crate::replica::{DecidedRows, Hold, LockOwner, ProposedRows};
 use crate::serial::execute::{RETRY_PAUSE, pause_or_refuse};
@@ -30,9 +30,6 @@ use crate::serial::propose::Purpose;
 use crate::serial::queue::{Action, Statement};
 use crate::serial::term::{Term, TermError};
 use crate::serial::{Serial, SerialError, SerialOutcome};
-
-/// One part in this many of the client's timeout is kept for the decision and the unlocks.
-const COMMIT_TIME_DIVISOR: u32 = 4;
 
 type Outcome = Result<SerialOutcome, SerialError>;
 
@@ -250,7 +247,12 @@ impl Leader {
             let plan = Arc::clone(&self.plan.partitions()[partition]);
             let statement = Statement {
                 key: plan.partition().row(&[]),
-                action: Action::Lock { plan, owner: owner.clone(), claim },
+                action: Action::Lock {
+                    plan,
+                    _whole: Arc::clone(&self.plan),
+                    owner: owner.clone(),
+                    claim,
+                },
                 origin: self.origin,
                 deadline: self.lock_deadline,
             };

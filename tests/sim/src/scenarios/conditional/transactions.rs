@@ -75,6 +75,8 @@ pub(crate) enum TransactionScenario {
 struct Cast<'a> {
     testbed: &'a Testbed,
     rows: [RowId; 2],
+    /// Other rows of the first row's table and ring partition.
+    neighbors: [RowId; 2],
     tables: [TableId; 2],
     /// The replicas of each row, in list order.
     replicas: [Vec<u8>; 2],
@@ -151,7 +153,7 @@ impl TransactionScenario {
             Self::CrashedLeader => decisions::crash_leader(cast, client).await,
             Self::FormerLeader => successors::return_to(cast, client, cast.replicas[0][0]).await,
             Self::FormerProposer => successors::return_to(cast, client, cast.replicas[1][0]).await,
-            Self::UnknownEpoch => successors::return_to_outdated(cast, client).await,
+            Self::UnknownEpoch => successors::return_to_outdated(cast, client, rival).await,
             Self::Backups => backups::take(cast, client).await,
         }
     }
@@ -184,11 +186,13 @@ impl<'a> Cast<'a> {
             fitting.extend(apart.map(|second| [first.clone(), second.clone()]));
         }
         let [first, second] = testbed.pick(&fitting)?;
-        let row = |table: Table, partition| testbed.rows_of(&[table], partition, 1);
+        let rows = |table: Table, partition| testbed.rows_of(&[table], partition, 3);
+        let of_first = rows(tables[0], first.0)?;
         let id = |table: Table| metadata.table(KEYSPACE, table.name()).map(|table| table.id);
         Ok(Self {
             testbed,
-            rows: [row(tables[0], first.0)?[0], row(tables[1], second.0)?[0]],
+            rows: [of_first[0], rows(tables[1], second.0)?[0]],
+            neighbors: [of_first[1], of_first[2]],
             tables: [id(tables[0]).context("no table")?, id(tables[1]).context("no table")?],
             leader: first.1[leader_at],
             proposer: second.1[proposer_at],

@@ -21,9 +21,6 @@ use crate::host::address;
 use crate::scenarios::ALL;
 use crate::tables::KEYSPACE;
 
-/// The key of a row that only one client uses.
-const SPARE_KEY: usize = 200_000;
-
 /// The time in which all nodes learn that a disk is full.
 const SICK_AFTER: Duration = Duration::from_secs(2);
 
@@ -40,12 +37,15 @@ pub(super) async fn return_to(cast: &Cast<'_>, client: &mut Transactor, former: 
 
 /// The first replica of the first row has missed a `TRUNCATE` of the second row's table, and cannot
 /// fetch the metadata. It leads a transaction of its own, and so recovers L's decision.
-pub(super) async fn return_to_outdated(cast: &Cast<'_>, client: &mut Transactor) -> Result<()> {
+pub(super) async fn return_to_outdated(
+    cast: &Cast<'_>,
+    client: &mut Transactor,
+    rival: &mut Transactor,
+) -> Result<()> {
     let (testbed, outdated) = (cast.testbed, cast.replicas[0][0]);
     let others: Vec<u8> = ALL.into_iter().filter(|node| *node != outdated).collect();
-    let own_rows = [cast.rows[0], (cast.rows[0].0, SPARE_KEY)];
-    client.pin(Some(outdated));
-    client.write_until_applied(&own_rows).await?;
+    rival.pin(Some(outdated));
+    rival.write_until_applied(&cast.neighbors).await?;
     cast.until_released().await?;
     let (keyspace, name) = (KEYSPACE.to_owned(), cast.rows[1].0.name().to_owned());
     testbed.fabric.refuse_metadata(address(outdated), true);
@@ -55,13 +55,12 @@ pub(super) async fn return_to_outdated(cast: &Cast<'_>, client: &mut Transactor)
     let faults = async {
         cast.stop_at_second_unlock().await?;
         cast.hold(cast.proposer, &cast.replicas[0]);
+        rival.write(&cast.neighbors.map(|row| (row, Effect::Check))).await;
+        // The decision must stay for as long as that replica cannot send the unlock.
+        sleep(3 * ASKED_AFTER).await;
         Ok(())
     };
     cast.write_half_locked(client, PUTS, faults).await?;
-    client.pin(Some(outdated));
-    client.write(&own_rows.map(|row| (row, Effect::Check))).await;
-    // The decision must stay for as long as that replica cannot send the unlock.
-    sleep(2 * ASKED_AFTER).await;
     discard_unlocks(cast).await
 }
 
@@ -77,5 +76,12 @@ async fn commit_without(cast: &Cast<'_>, client: &mut Transactor, sick: u8) -> R
     cast.warm_up(client).await?;
     host.set_room(Room::Ample);
     sleep(HALF_RECOVERED_AFTER).await;
-    cast.write_half_locked(client, PUTS, cast.stop_at_second_unlock()).await.map(drop)
+    let faults = async {
+        cast.stop_at_second_unlock().await?;
+        // P reaches no other replica of the decision.
+        let others: Vec<u8> = cast.replicas[0].iter().copied().filter(|it| *it != sick).collect();
+        cast.hold(cast.proposer, &others);
+        Ok(())
+    };
+    cast.write_half_locked(client, PUTS, faults).await.map(drop)
 }
