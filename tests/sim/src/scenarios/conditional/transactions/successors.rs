@@ -24,8 +24,8 @@ use crate::tables::KEYSPACE;
 /// The time in which all nodes learn that a disk is full.
 const SICK_AFTER: Duration = Duration::from_secs(2);
 
-/// Half of the time for which a disk still counts as sick when it has room again.
-const HALF_RECOVERED_AFTER: Duration = Duration::from_millis(1_500);
+/// Most of the time for which other nodes still take a disk for sick when it has room again.
+const ALMOST_RECOVERED_AFTER: Duration = Duration::from_secs(3);
 
 /// The replica `former` has a term that its successor replaces.
 pub(super) async fn return_to(cast: &Cast<'_>, client: &mut Transactor, former: u8) -> Result<()> {
@@ -75,7 +75,7 @@ async fn commit_without(cast: &Cast<'_>, client: &mut Transactor, sick: u8) -> R
     sleep(SICK_AFTER).await;
     cast.warm_up(client).await?;
     host.set_room(Room::Ample);
-    sleep(HALF_RECOVERED_AFTER).await;
+    sleep(ALMOST_RECOVERED_AFTER).await;
     let faults = async {
         cast.stop_at_second_unlock().await?;
         // P reaches no other replica of the decision.
