@@ -27,6 +27,7 @@ mod error;
 mod execute;
 mod group;
 mod message;
+mod outcome;
 mod propose;
 mod queue;
 mod read;
@@ -45,8 +46,8 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 
 pub use self::error::SerialError;
-pub use self::execute::SerialOutcome;
 pub use self::message::Failure;
+pub use self::outcome::SerialOutcome;
 use self::queue::Queues;
 use self::route::LastTransaction;
 use self::term::Terms;

@@ -10,7 +10,7 @@ use wire::{ErrorKind, ErrorReply};
 use super::conditional::unreadable;
 use super::request::{Done, InFlightRequest, Outcome};
 use super::{Front, errors};
-use crate::serial::SerialOutcome;
+use crate::serial::{SerialError, SerialOutcome};
 
 impl Front {
     /// Executes a batch with conditions that spans several CQL partitions.
@@ -34,6 +34,14 @@ impl Front {
                 return Err(errors::of_conditional(&cause, plan.table()));
             }
             Ok(_) => return Err(unreadable()),
+            Err(error @ (SerialError::Unknown { .. } | SerialError::NoResponse { .. })) => {
+                let text = "the outcome of the transaction is unknown: it is applied as a whole or \
+                            not at all, and safe to repeat if it inserts an id with IF NOT EXISTS";
+                return Err(ErrorReply::new(
+                    errors::of_conditional(&error, first.table()).kind,
+                    text,
+                ));
+            }
             Err(error) => return Err(errors::of_conditional(&error, first.table())),
         };
         let is_applied = failed.is_empty();

@@ -9,10 +9,10 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use plan::{
     ChangeLogStats, ClusterEvent, ConflictsOp, DroppedTableStats, HintStats, IndexStats, LocalRows,
-    NodeQuery, NodeTable, RepairPair, RepairStats, TableSize, TransactionHold, records,
+    NodeQuery, NodeTable, RepairPair, RepairStats, TableSize, records,
 };
 use repair::completeness::CompletenessByPeer;
-use schema::{Order, RowKey, Table};
+use schema::{Order, Table};
 use wire::{ErrorKind, ErrorReply};
 
 pub use self::gathered::{Coverage, ViewQuery, ViewRows};
@@ -20,7 +20,6 @@ use super::Front;
 use super::request::{Done, Outcome};
 use crate::config::ByteSize;
 use crate::memory::{MemoryUse, resident_bytes};
-use crate::replica::{Hold, Replica, StoredHold};
 
 /// A view could not be read from the local store.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -142,7 +141,7 @@ impl Front {
             NodeTable::ChangeLogs => records::change_logs(&views.change_logs().await?),
             NodeTable::DroppedTables => records::dropped_tables(&views.dropped_tables().await?),
             NodeTable::Locks => {
-                let holds = self.transaction_holds().await?;
+                let holds = self.parts.serial.stored_holds().await.ok_or(ViewFailure)?;
                 records::locks(&*self.snapshot()?, &holds, self.parts.clock.wall_us())
             }
             NodeTable::Settings => records::settings(&self.parts.config.settings()),
@@ -150,21 +149,6 @@ impl Front {
             NodeTable::Conflicts | NodeTable::Replicas => Vec::new(),
         };
         Ok((query.answer(records)?, Coverage::default()))
-    }
-
-    /// Reads the locks and the decisions in this node's Paxos records.
-    async fn transaction_holds(&self) -> Result<Vec<TransactionHold>, ViewFailure> {
-        let stored = self.parts.coordinator.replica.read_in_pool(Replica::stored_holds).await;
-        let convert = |stored: StoredHold| -> Result<TransactionHold, ViewFailure> {
-            let key = RowKey::read(stored.key).map_err(|_| ViewFailure)?;
-            let transaction = match stored.hold {
-                Hold::Lock(owner) => RowKey::read(owner.transaction).map_err(|_| ViewFailure)?,
-                Hold::Decision { .. } => key.clone(),
-            };
-            let proposer = stored.ballot.host;
-            Ok(TransactionHold { key, transaction, proposer, created_us: stored.created_us })
-        };
-        stored.map_err(|_| ViewFailure)?.into_iter().map(convert).collect()
     }
 
     /// Returns the state of the process's memory, and of each part of the budget.

@@ -23,12 +23,11 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout, timeout_at};
 use types::Consistency;
 
-use super::execute::SerialOutcome;
 use super::group::Group;
 use super::propose::Commits;
 use super::select::Selection;
 use super::transaction::{COMMIT_TIME_DIVISOR, Unlock};
-use super::{Serial, SerialError};
+use super::{Serial, SerialError, SerialOutcome};
 use crate::replica::LockOwner;
 
 /// The maximum number of waiting statements per key.

@@ -20,11 +20,10 @@ use schema::RowKey;
 use tokio::time::Instant;
 use types::Consistency;
 
-use super::execute::SerialOutcome;
 use super::group::Group;
 use super::message::{Failure, Forwarded, ForwardedAction, encode};
 use super::queue::{Action, Statement};
-use super::{Serial, SerialError};
+use super::{Serial, SerialError, SerialOutcome};
 use crate::coord::Hosts;
 use crate::peer::{Body, CallError, Class, PeerRequest, Refusal};
 

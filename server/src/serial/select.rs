@@ -9,10 +9,9 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 use types::Consistency;
 
-use super::execute::SerialOutcome;
 use super::message::Failure;
 use super::queue::{Action, Statement};
-use super::{PartitionView, Serial, SerialError};
+use super::{PartitionView, Serial, SerialError, SerialOutcome};
 use crate::coord::{MergedPage, ReadError};
 
 /// The maximum number of ranges that are read at one instant.

@@ -25,7 +25,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use plan::{TRANSACTION_BYTES_MAX, TransactionPlan};
+use plan::{TRANSACTION_BYTES_MAX, TransactionHold, TransactionPlan};
 use repair::logged::BatchId;
 use ring::register::{RegisterValue as _, Version};
 use ring::serial::transaction::Claim;
@@ -41,7 +41,7 @@ use super::queue::{Action, Statement};
 use super::term::{Term, TermError};
 use super::{Serial, SerialError, SerialOutcome};
 use crate::faults::plant;
-use crate::replica::{Hold, ProposedRows};
+use crate::replica::{Hold, ProposedRows, Replica, StoredHold};
 
 /// The maximum number of held proposals per group, beside those in flight. Each vote rewrites the
 /// record that has them all.
@@ -119,6 +119,21 @@ impl Serial {
             deadline: self.step_deadline(),
         };
         self.route_for_client(statement, &Bytes::new()).await
+    }
+
+    /// Reads the locks and the decisions in this node's records. Returns `None` if that fails.
+    pub async fn stored_holds(&self) -> Option<Vec<TransactionHold>> {
+        let stored = self.replica.read_in_pool(Replica::stored_holds).await.ok()?;
+        let convert = |stored: StoredHold| {
+            let key = RowKey::read(stored.key).ok()?;
+            let transaction = match stored.hold {
+                Hold::Lock(owner) => RowKey::read(owner.transaction).ok()?,
+                Hold::Decision { .. } => key.clone(),
+            };
+            let proposer = stored.ballot.host;
+            Some(TransactionHold { key, transaction, proposer, created_us: stored.created_us })
+        };
+        stored.into_iter().map(convert).collect()
     }
 
     /// Checks that a term can hold one more proposal.
