@@ -13,7 +13,13 @@ from collections.abc import Iterator
 
 from cassandra import ConsistencyLevel
 from cassandra.cluster import Cluster, Session
-from cassandra.query import BatchStatement, SimpleStatement, Statement, dict_factory
+from cassandra.query import (
+    BatchStatement,
+    PreparedStatement,
+    SimpleStatement,
+    Statement,
+    dict_factory,
+)
 from timeouts import TIMEOUTS
 
 
@@ -27,21 +33,25 @@ def main(node: str, statements: list[str]) -> None:
             session.default_timeout = 30
             session.row_factory = dict_factory
             session.default_consistency_level = ConsistencyLevel.QUORUM
+            # The driver can prepare this on another node only while it is referenced.
+            insert = session.prepare(statements[-1])
             outcomes[version] = {
                 kind: [outcome(session, request) for _ in range(2)]
-                for kind, request in requests(session, statements, ids).items()
+                for kind, request in requests(session, statements, insert, ids).items()
             }
         finally:
             cluster.shutdown()
     print(json.dumps(outcomes))
 
 
-def requests(session: Session, statements: list[str], ids: Iterator[int]) -> dict[str, Statement]:
+def requests(
+    session: Session, statements: list[str], insert: PreparedStatement, ids: Iterator[int]
+) -> dict[str, Statement]:
     text = f"BEGIN BATCH {'; '.join(statements)}; APPLY BATCH"
     batch = BatchStatement()
     for statement in statements[:-1]:
         batch.add(statement)
-    batch.add(session.prepare(statements[-1]), [next(ids)])
+    batch.add(insert, [next(ids)])
     return {
         "simple": SimpleStatement(text.replace("?", str(next(ids)))),
         "prepared": session.prepare(text).bind([next(ids)]),
