@@ -70,8 +70,10 @@ fn measure_sizes(sides: &mut [Side]) -> Result<Vec<String>> {
     println!("| {} | {single_us:.0} µs | | |", workloads[0].name);
     let mut missed = Vec::new();
     for ((partitions, workload), usage) in WORKLOADS.iter().zip(&usages).skip(1) {
-        let (name, cpu_us) = (workload.name, usage.cpu_us(0));
-        let (ratio, limit) = (cpu_us / single_us, 2 * partitions + 1);
+        let name = workload.name;
+        let cpu_us = usage.cpu_us(0);
+        let ratio = cpu_us / single_us;
+        let limit = 2 * partitions + 1;
         println!("| {name} | {cpu_us:.0} µs | {ratio:.1} | {limit} |");
         if ratio > f64::from(limit) {
             missed.push(format!("{name} take over {limit} times the CPU time of one IF"));

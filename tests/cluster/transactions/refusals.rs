@@ -91,7 +91,8 @@ fn each_written_table_needs_modify_and_a_checked_one_only_select() -> Result<()>
     let limits = "CREATE TABLE lww.limits (name text PRIMARY KEY)";
     cluster.define(&[limits, "CREATE USER u WITH PASSWORD 'p'"])?;
     let node = &cluster.nodes()[0];
-    let (mut admin, mut user) = (node.client()?, Client::log_in(node.address(), "u", "p")?);
+    let mut admin = node.client()?;
+    let mut user = Client::log_in(node.address(), "u", "p")?;
     let needed = [
         "SELECT ON lww.accounts",
         "MODIFY ON lww.accounts",

@@ -57,7 +57,8 @@ fn as_prepared(client: &mut Client, keyspace: &str, id: i32) -> Result<Reply> {
 /// The batch is logged for even ids, and unlogged for odd ones.
 fn as_protocol_batch(client: &mut Client, keyspace: &str, id: i32) -> Result<Reply> {
     let [debit, credit, insert] = transfer(keyspace, "?");
-    let (credit, insert) = (client.prepared_id(&credit)?, client.prepared_id(&insert)?);
+    let credit = client.prepared_id(&credit)?;
+    let insert = client.prepared_id(&insert)?;
     let statements = vec![
         (BatchStatement::Text(&debit), Vec::new()),
         (BatchStatement::Prepared(&credit), Vec::new()),

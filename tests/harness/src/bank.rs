@@ -155,7 +155,8 @@ impl Bank {
 
     /// Waits for some more transfers, and for one more consistent read.
     pub fn wait_progress(&self) -> Result<()> {
-        let (answered, audits) = (self.answered(), self.audits());
+        let answered = self.answered();
+        let audits = self.audits();
         wait::until_true("more transfers and a consistent read", PROGRESS_LIMIT, || {
             Ok(self.answered() >= answered + 20 && self.audits() > audits)
         })
@@ -206,7 +207,8 @@ impl Bank {
             stored.insert(id, done.parse::<bool>()?);
         }
         let done = stored.values().filter(|is_done| **is_done).count();
-        let (refused, audits) = (stored.len() - done, self.audits());
+        let refused = stored.len() - done;
+        let audits = self.audits();
         eprintln!("{keyspace}: {done} transfers done, {refused} refused; {audits} audits so far");
         self.books.lock().check(answered, &balances, &stored)
     }
@@ -284,7 +286,8 @@ impl OpenTransfer {
     }
 
     fn insert(&self, is_done: bool) -> String {
-        let (id, mode) = (self.id, MODES[self.id % MODES.len()]);
+        let id = self.id;
+        let mode = MODES[self.id % MODES.len()];
         format!("INSERT INTO app.transfers_{mode} (k, done) VALUES ({id}, {is_done}) IF NOT EXISTS")
     }
 }

@@ -142,7 +142,8 @@ impl Generator {
     /// Generates a CHECK, alone or in a transaction.
     fn conditional(&mut self) -> String {
         let check = |it: &mut Self, key: &str| {
-            let (table, (column, _, kind)) = (it.pick(&TABLES), it.pick(COLUMNS));
+            let table = it.pick(&TABLES);
+            let (column, _, kind) = it.pick(COLUMNS);
             let condition = match it.below(3) {
                 0 => it.pick(&["EXISTS", "NOT EXISTS"]).to_owned(),
                 _ => format!("{column} != {}", it.term(kind)),

@@ -84,7 +84,8 @@ pub(crate) fn focus_of(seed: u64) -> Option<Focus> {
 
 /// Runs all clients: creates the tables, works during the faults, and checks the history.
 pub(crate) async fn lead(seed: u64, testbed: Testbed) -> turmoil::Result {
-    let (plan, ledger) = (Plan::of(seed), &testbed.ledger);
+    let plan = Plan::of(seed);
+    let ledger = &testbed.ledger;
     let mut admin = Session::new(WRITERS, &testbed);
     let workload = Rc::new(Workload::create(plan, &testbed, &mut admin).await?);
     let client = |number| Transactor::new(number, Rc::clone(&workload), &testbed);

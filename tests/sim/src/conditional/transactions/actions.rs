@@ -76,7 +76,8 @@ impl Transactor {
     /// Writes at a random level, and then reads the row that tells most about the outcome.
     async fn write_and_read(&mut self, effects: &[(RowId, Effect)]) {
         let level = WRITE_LEVELS[self.random.below(WRITE_LEVELS.len())];
-        let (id, steps) = (self.workload.ticks.next_id(), self.steps(effects));
+        let id = self.workload.ticks.next_id();
+        let steps = self.steps(effects);
         let any = self.random.below(effects.len());
         let (at, level) = match self.send(id, steps, level).await {
             Outcome::Applied => (any, Consistency::Quorum),

@@ -150,7 +150,8 @@ impl Transactor {
     fn statement(&self, id: WriteId, step: &Step<RowId>) -> String {
         let change = match step.effect {
             Effect::Check => {
-                let (table, key) = (step.key.0.name(), step.key.1);
+                let table = step.key.0.name();
+                let key = step.key.1;
                 let condition = match step.expected {
                     Some(last) => format!("last = {last}"),
                     None => "NOT EXISTS".to_owned(),

@@ -243,7 +243,8 @@ impl<'a> Cast<'a> {
     /// Lets a half-locked transaction continue until only L stores its decision. Afterwards the
     /// requests between L and P are held too.
     async fn stop_at_decision(&self) -> Result<()> {
-        let (leader, proposer) = (self.leader, self.proposer);
+        let leader = self.leader;
+        let proposer = self.proposer;
         self.hold(leader, &self.replicas[0]);
         self.release(leader, &[proposer]);
         self.until("a decision", || self.has_decision()).await?;

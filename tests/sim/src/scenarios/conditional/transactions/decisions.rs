@@ -47,7 +47,8 @@ pub(super) async fn lose(cast: &Cast<'_>, client: &mut Transactor) -> Result<()>
 /// 3. The response arrives. L must not decide in the new term.
 /// ```
 pub(super) async fn end_term(cast: &Cast<'_>, client: &mut Transactor) -> Result<()> {
-    let (leader, proposer) = (address(cast.leader), address(cast.proposer));
+    let leader = address(cast.leader);
+    let proposer = address(cast.proposer);
     let faults = async {
         cast.until_second_is_locked(true).await?;
         cast.hold(cast.leader, &cast.replicas[0]);

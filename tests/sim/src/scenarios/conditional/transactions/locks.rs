@@ -53,7 +53,9 @@ pub(super) async fn delay_unlock(
     client: &mut Transactor,
     rival: &mut Transactor,
 ) -> Result<()> {
-    let (leader, proposer, [first, second]) = (cast.leader, cast.proposer, cast.rows);
+    let leader = cast.leader;
+    let proposer = cast.proposer;
+    let [first, second] = cast.rows;
     let faults = async {
         cast.stop_at_second_unlock().await?;
         for (node, row) in [(leader, first), (proposer, second)] {

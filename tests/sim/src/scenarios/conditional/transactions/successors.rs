@@ -42,12 +42,14 @@ pub(super) async fn return_to_outdated(
     client: &mut Transactor,
     rival: &mut Transactor,
 ) -> Result<()> {
-    let (testbed, outdated) = (cast.testbed, cast.replicas[0][0]);
+    let testbed = cast.testbed;
+    let outdated = cast.replicas[0][0];
     let others: Vec<u8> = ALL.into_iter().filter(|node| *node != outdated).collect();
     rival.pin(Some(outdated));
     rival.write_until_applied(&cast.neighbors).await?;
     cast.until_released().await?;
-    let (keyspace, name) = (KEYSPACE.to_owned(), cast.rows[1].0.name().to_owned());
+    let keyspace = KEYSPACE.to_owned();
+    let name = cast.rows[1].0.name().to_owned();
     testbed.fabric.refuse_metadata(address(outdated), true);
     testbed.agree(cast.leader, MetadataChange::Truncate { keyspace, name }).await?;
     testbed.until_known(&others).await?;
