@@ -15,7 +15,7 @@ use tokio::io::AsyncWriteExt;
 use super::{Body, Handshake, Head, Hello, codec, encode};
 use crate::network::Writer;
 
-/// The first byte of the body of this node's `Hello`: its release, 8 for 0.1.8. The second byte is
+/// The first byte of the body of this node's `Hello`: its release, 8 for 0.2.0. The second byte is
 /// 1 if the node exchanges [places](super::places).
 /// Its [site](super::compression) follows, if it reads compressed frames.
 const RELEASE: u8 = 8;
@@ -65,7 +65,7 @@ pub(super) fn check(local: &dyn Handshake, hello: &Hello, body: &[u8]) -> Result
         ))
     } else if hello.is_previous_release && local.is_upgraded() {
         Some(format!(
-            "{peer} runs 0.1.7, but all members of this cluster have run 0.1.8, so there is no way \
+            "{peer} runs 0.1.7, but all members of this cluster have run 0.2.0, so there is no way \
              back: upgrade that node; see docs/how-to/upgrade.md"
         ))
     } else {

@@ -19,7 +19,7 @@ use crate::packed::{self, points};
 const UNFINISHED: &str = "the upgrade is unfinished";
 
 /// What both sides log when the previous release connects afterwards.
-const NO_WAY_BACK: &str = "runs 0.1.7, but all members of this cluster have run 0.1.8";
+const NO_WAY_BACK: &str = "runs 0.1.7, but all members of this cluster have run 0.2.0";
 
 /// What the previous release says about the directory of an upgraded cluster.
 const UNREADABLE: &str = "the data directory has format 2";

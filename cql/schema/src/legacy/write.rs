@@ -14,16 +14,16 @@ use crate::{
 pub(crate) fn check_fits(value: &ClusterMetadata) -> Result<(), ChangeError> {
     if value.skips_owners() {
         let why = "a keyspace with so few replicas would depend on a node that is being removed: \
-                   create it after the removal, or when the upgrade to 0.1.8 has finished";
+                   create it after the removal, or when the upgrade to 0.2.0 has finished";
         return Err(ChangeError::Unsupported { why: why.to_owned() });
     }
     if !value.decision_groups.is_empty() {
-        let why = "transactions can run only when the upgrade to 0.1.8 has finished";
+        let why = "transactions can run only when the upgrade to 0.2.0 has finished";
         return Err(ChangeError::Unsupported { why: why.to_owned() });
     }
     // A node of 0.1.7 would store the option, and accept plain writes.
     if tables(&value.schema).any(Table::is_conditional_only) {
-        let why = "conditional_only can be set only when the upgrade to 0.1.8 has finished";
+        let why = "conditional_only can be set only when the upgrade to 0.2.0 has finished";
         return Err(ChangeError::Unsupported { why: why.to_owned() });
     }
     Ok(())
