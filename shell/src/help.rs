@@ -121,7 +121,13 @@ pub(crate) const COMMANDS: &[Topic] = &[
         "UNDO 'file'",
         "puts back the values that an UPDATE or DELETE with ALLOW FILTERING has changed, except in \
          rows that changed again; at a prompt, such a statement prints this command, which works \
-         for a day",
+         for a day\n\
+         The nodes keep the rows of a TRUNCATE or DROP for a day. To get them back, stop the \
+         writes to the table, and run this in the system's shell, on a node's machine:\n\
+         starling restore --dropped --table shop.carts\n\
+         To undo any other UPDATE or DELETE, you need an earlier backup; see HELP BACKUP. If the \
+         table has cdc = true, you can restore it as it was just before the mistake.\n\
+         Manual: docs/how-to/undo.md",
     ),
     topic(&["UNICODE"], "UNICODE", "shows the text encoding"),
     topic(
@@ -205,13 +211,13 @@ pub(crate) const STATEMENTS: &[Topic] = &[
         "BEGIN [UNLOGGED|COUNTER] BATCH insert; update; delete; check; … APPLY BATCH;",
         "sends several writes at once; unless the batch is UNLOGGED or COUNTER, either all of \
          them are applied or none, and it cannot have increments; a batch returns no contexts, so \
-         the shell forgets those of the rows that it writes; for IF, see HELP CONDITIONS",
+         the shell forgets those of the rows that it writes; for IF, see HELP TRANSACTIONS",
     ),
     topic(
         &["CHECK"],
         "CHECK table WHERE primary key IF conditions | IF EXISTS | IF NOT EXISTS;",
         "tests a row without writing it; a batch with a CHECK is applied only if the test holds; \
-         see HELP CONDITIONS",
+         see HELP TRANSACTIONS",
     ),
     topic(
         &["CREATE INDEX", "CREATE CUSTOM INDEX"],
@@ -326,7 +332,7 @@ pub(crate) const STATEMENTS: &[Topic] = &[
     topic(
         &["TRUNCATE"],
         "TRUNCATE [TABLE] name;",
-        "removes all rows of a table; needs every node to be up",
+        "removes all rows of a table; needs every node to be up; see also HELP UNDO",
     ),
     topic(
         &["UPDATE"],
@@ -433,6 +439,8 @@ fn list<'a>(text: &mut String, names: impl Iterator<Item = &'a str>) {
 
 #[cfg(test)]
 mod tests {
+    use std::path::Path;
+
     use types::native::{NATIVES, OTHER_NAMES};
 
     use super::*;
@@ -459,6 +467,26 @@ mod tests {
         assert!(create.contains("CREATE KEYSPACE") && create.contains("CREATE TABLE"), "{create}");
         assert!(!help("CREATE TABLE").unwrap().contains("KEYSPACE"));
         assert_eq!(help("NOSUCH"), None);
+    }
+
+    #[test]
+    fn each_task_has_an_example_and_a_page_of_the_manual() {
+        let tasks = [
+            ("TRANSACTION,TRANSACTIONS,COMMIT,ROLLBACK", "IF cash >= 30;", "transactions"),
+            ("BACKUP,BACKUPS,BACK UP,RESTORE,SNAPSHOTS", "backup - > monday.tar", "back-up"),
+            ("UNDO", "restore --dropped --table shop.carts", "undo"),
+            ("ERASE,ERASURE,ERASURES", "erase --force --table shop.customers", "erase"),
+        ];
+        let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+        for (names, example, page) in tasks {
+            let page = format!("docs/how-to/{page}.md");
+            assert!(root.join(&page).is_file(), "{page}");
+            for name in names.split(',') {
+                let text = help(name).unwrap_or_default();
+                assert!(text.contains(example), "{name}: {text}");
+                assert!(text.ends_with(&page), "{name}: {text}");
+            }
+        }
     }
 
     #[test]

@@ -5,6 +5,18 @@ use super::{Topic, topic};
 /// The concepts, each with the commands that show it at work.
 pub(crate) const CONCEPTS: &[Topic] = &[
     topic(
+        &["BACKUP", "BACK UP", "RESTORE", "SNAPSHOT"],
+        "starling backup - | DIRECTORY | --to URL;  starling restore ARCHIVE | --from URL",
+        "These commands run in the system's shell, on a node's machine. This example backs up the \
+         cluster, and restores one table under another name:\n\
+         starling backup - > monday.tar\n\
+         starling restore monday.tar --table shop.carts --into shop.before\n\
+         Clients can read and write during a backup, but all nodes must be up. A backup can be \
+         restored into any cluster. Stop the writes to a table before you restore it. To take \
+         back a wrong statement, see HELP UNDO.\n\
+         Manual: docs/how-to/back-up.md",
+    ),
+    topic(
         &["BULK", "ALLOW FILTERING", "INSERT SELECT"],
         "DELETE FROM table [WHERE relations] ALLOW FILTERING;  UPDATE table SET … [WHERE \
          relations] ALLOW FILTERING;  INSERT [OR REPLACE] INTO table (column, …) SELECT …",
@@ -29,14 +41,13 @@ pub(crate) const CONCEPTS: &[Topic] = &[
          event at QUORUM.",
     ),
     topic(
-        &["CONDITIONS", "CONDITION", "IF", "LWT", "TRANSACTION", "TRANSACTIONS"],
+        &["CONDITIONS", "CONDITION", "IF", "LWT"],
         "INSERT … IF NOT EXISTS;  UPDATE … IF column = value AND …;  DELETE … IF EXISTS",
         "A write with IF is applied only if its condition holds, and no other conditional write \
          can come between the check and the write. The column [applied] shows the outcome. If it \
          is false, the other columns show the current values. A majority of the replicas must be \
          up.\n\
-         A BATCH with IF or CHECK is a transaction on up to 32 partitions of one keyspace. If it \
-         has several, [failed] lists the statements whose conditions were false, counted from 0.\n\
+         To change several rows together, see HELP TRANSACTIONS.\n\
          After a write timeout, the outcome is unknown. A SELECT at consistency SERIAL shows \
          whether the write was applied so far; a delayed one can still apply while its condition \
          holds. Do not mix conditional and plain writes of one row: a plain write ignores \
@@ -54,6 +65,19 @@ pub(crate) const CONCEPTS: &[Topic] = &[
          To make it repeatable, select an idempotency key first, and send the UPDATE with that key \
          until it succeeds. It then counts exactly once. A key is valid for ten minutes by \
          default.",
+    ),
+    topic(
+        &["ERASE", "ERASURE", "ERASING", "GDPR"],
+        "starling erase --force [--table keyspace.table]",
+        "A DELETE hides a value at once, but its bytes can stay in the nodes' files. To remove \
+         them, delete the rows at QUORUM. Then start an erasure in the system's shell, on a \
+         node's machine, while all nodes are up:\n\
+         DELETE FROM shop.customers WHERE id = 7;\n\
+         starling erase --force --table shop.customers\n\
+         An erasure cannot be cancelled. It empties the change logs, and no earlier TRUNCATE or \
+         DROP can be undone afterwards. Backups keep their contents, so take a new one and delete \
+         the older ones. The primary key of a deleted row stays for ten more days by default.\n\
+         Manual: docs/how-to/erase.md",
     ),
     topic(
         &["FAILURES", "GOSSIP", "PARTITION", "NETWORK PARTITION", "FSYNC", "PLAYGROUND"],
@@ -183,6 +207,21 @@ pub(crate) const CONCEPTS: &[Topic] = &[
          times, SHOW STALENESS estimates how soon after a write such a read sees it.\n\
          The figures describe recent writes, and are no guarantee. To always read the latest \
          write, use QUORUM for both; see HELP QUORUM.",
+    ),
+    topic(
+        &["TRANSACTIONS", "TRANSACTION", "TRANSACT", "BEGIN TRANSACTION", "COMMIT", "ROLLBACK"],
+        "BEGIN BATCH write IF conditions; CHECK … IF conditions; … APPLY BATCH;",
+        "A BATCH with IF or CHECK is a transaction on up to 32 partitions of one keyspace. This \
+         one moves 30 from Ann to Bob, or changes nothing:\n\
+         BEGIN BATCH\n\
+         UPDATE accounts SET cash = cash - 30 WHERE name = 'ann' IF cash >= 30;\n\
+         UPDATE accounts SET cash = cash + 30 WHERE name = 'bob' IF EXISTS;\n\
+         APPLY BATCH;\n\
+         There is no COMMIT or ROLLBACK. The column [applied] shows the outcome. If the batch has \
+         several partitions, [failed] lists the statements whose conditions were false, counted \
+         from 0. After a timeout, the outcome is unknown. To make a retry safe, let the batch also \
+         insert an id with IF NOT EXISTS. See also HELP CONDITIONS and HELP UNDO.\n\
+         Manual: docs/how-to/transactions.md",
     ),
     topic(
         &["VECTORS", "VECTOR", "VECTOR SEARCH"],
