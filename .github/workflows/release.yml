@@ -1,4 +1,4 @@
-# For a tag such as v0.1.6, attaches the packages, the Python wheel and the image to a release.
+# For a tag such as v0.2.0, attaches the packages, the Python wheel and the image to a release.
 name: Release
 
 on:
@@ -26,6 +26,8 @@ jobs:
       - uses: ./.github/actions/prepare
       - name: Check that the tag names the version
         run: grep -xF "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
+      - name: Check that the changelog dates the release
+        run: grep -A 2 -xF "## ${GITHUB_REF_NAME#v}" CHANGELOG.md | grep '^Released on '
       - run: make package image PGO=1
       - name: Check that the program needs only glibc 2.34
         run: |
