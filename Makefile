@@ -1,5 +1,5 @@
 # CI and people call the same targets. `make help` lists them.
-# CONTRIBUTING.md describes the builds and the three levels of tests.
+# CONTRIBUTING.md describes the builds, and tests/README.md the three levels of tests.
 
 ifneq ($(shell uname -s),Linux)
 $(error The server builds only on Linux. On macOS and Windows, run `docker compose up --detach` \
@@ -53,7 +53,7 @@ include package/deps.mk tests/levels.mk tests/proofs.mk
 
 help:
 	@awk -F ':.* ## ' '/^[a-z-]+:.* ## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
-	@echo 'CONTRIBUTING.md has their options, the other benchmarks and the single proofs.'
+	@echo 'tests/README.md has their options, the other benchmarks and the single proofs.'
 
 playground: build-deps ## builds Starling, and starts three nodes and a shell (the default)
 	@if [ -x $(TARGET)/$(DIRECTORY)/starling ]; then \

@@ -16,7 +16,7 @@ from pygments.lexers import TextLexer, find_lexer_class_for_filename
 
 INDEX = Path("docs/README.md")
 # These pages list further pages for contributors, which the index omits.
-PARENTS = [Path("ARCHITECTURE.md"), Path("CONTRIBUTING.md")]
+PARENTS = [Path("ARCHITECTURE.md"), Path("CONTRIBUTING.md"), Path("tests/README.md")]
 API_DOCS = {
     Path("docs/reference/python.md"): "../../api/python/starling.html",
     Path("docs/reference/driver.md"): "../../api/rust/starling_driver/index.html",

@@ -44,7 +44,7 @@ fn released(release: &str) -> Result<(PathBuf, TempDir)> {
     let directory = place::scratch("upgrade")?;
     let program = directory.path().join("starling");
     let releases =
-        std::env::var_os("RELEASES").context("RELEASES is not set; see CONTRIBUTING.md")?;
+        std::env::var_os("RELEASES").context("RELEASES is not set; see tests/README.md")?;
     let packed = place::repository().join(releases).join(format!("starling-{release}.zst"));
     let status = Command::new("zstd").arg("-dq").arg(packed).arg("-o").arg(&program).status()?;
     ensure!(status.success(), "zstd: {status}");

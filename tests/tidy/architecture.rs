@@ -1,4 +1,4 @@
-//! Checks that the paths in `ARCHITECTURE.md` exist.
+//! Checks that the paths in the pages for contributors exist.
 
 use std::path::Path;
 
@@ -30,7 +30,7 @@ fn exists(path: &str) -> bool {
 
 #[test]
 fn paths_in_the_contributor_docs_exist() {
-    let pages = ["ARCHITECTURE.md", "CONTRIBUTING.md"].map(Into::into);
+    let pages = ["ARCHITECTURE.md", "CONTRIBUTING.md", "tests/README.md"].map(Into::into);
     let mut findings = Vec::new();
     for page in pages.into_iter().chain(files(&["docs/internals"])).map(read) {
         let missing = paths(&page.text).into_iter().filter(|path| !exists(path));

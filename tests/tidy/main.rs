@@ -38,14 +38,15 @@ const CRATES: &[&str] = &[
     "tests/sim",
 ];
 
-/// The pages at the root of the repository.
-const ROOT_PAGES: [&str; 6] = [
+/// The pages about the whole project, which are outside of `docs/`.
+const PROJECT_PAGES: [&str; 7] = [
     "README.md",
     "ARCHITECTURE.md",
     "CHANGELOG.md",
     "CONTRIBUTING.md",
     "DIFFERENCES.md",
     "SECURITY.md",
+    "tests/README.md",
 ];
 
 /// A file of the repository and its text.

@@ -6,7 +6,7 @@ use anyhow::Result;
 use harness::manual::examples;
 use harness::place::repository;
 
-use super::{ROOT_PAGES, Source, assert_none};
+use super::{PROJECT_PAGES, Source, assert_none};
 
 #[test]
 fn the_index_lists_every_page() -> Result<()> {
@@ -50,7 +50,7 @@ fn a_test_runs_every_example() -> Result<()> {
 #[test]
 fn links_to_sections_lead_to_headings() -> Result<()> {
     let mut broken = Vec::new();
-    for page in ROOT_PAGES.map(str::to_owned).into_iter().chain(examples::pages()?) {
+    for page in PROJECT_PAGES.map(str::to_owned).into_iter().chain(examples::pages()?) {
         let page = Path::new(&page);
         let text = Source::read(page).text;
         let links = text.split("](").skip(1).filter_map(|rest| rest.split(')').next());

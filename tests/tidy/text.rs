@@ -2,7 +2,7 @@
 
 use harness::place::repository;
 
-use super::{CRATES, ROOT_PAGES, Source, assert_none, files, has_extension, read, rust_files};
+use super::{CRATES, PROJECT_PAGES, Source, assert_none, files, has_extension, read, rust_files};
 
 /// The file of each `sleep` in `tests/cluster`, and why it does not wait for an event.
 const SLEEPS: &[(&str, &str)] = &[
@@ -54,10 +54,10 @@ fn every_module_says_what_it_is() {
 }
 
 /// The pages of the manual.
-fn pages() -> Vec<Source> {
+pub(super) fn pages() -> Vec<Source> {
     let folders = files(&["docs", "tests/sim"]);
     let pages = folders.into_iter().filter(|path| has_extension(path, "md")).map(read);
-    ROOT_PAGES.iter().map(|path| Source::read(path.as_ref())).chain(pages).collect()
+    PROJECT_PAGES.iter().map(|path| Source::read(path.as_ref())).chain(pages).collect()
 }
 
 /// The lines of prose: neither code nor tables.
