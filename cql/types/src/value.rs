@@ -129,6 +129,12 @@ pub enum ValueError {
         /// The limit in bytes.
         max: usize,
     },
+    /// A number that the type cannot hold.
+    #[error("the number is out of the range of {kind}")]
+    OutOfRange {
+        /// The type.
+        kind: CqlType,
+    },
     /// A type without an order, used where an order is required.
     #[error("{kind} has no order")]
     NoOrder {

@@ -5,12 +5,18 @@ INSERT INTO t (k) VALUES (2);
 SELECT CAST(ti AS int), CAST(ti AS double), CAST(ti AS text), CAST(ti AS decimal), CAST(ti AS varint) FROM t;
 --> 1 | 1.0 | 1 | 1 | 1
 --> null | null | null | null | null
-SELECT CAST(i AS tinyint), CAST(i AS smallint), CAST(i AS bigint), CAST(i AS float), CAST(i AS text) FROM t WHERE k = 1;
---> 112 | 4464 | 70000 | 70000.0 | 70000
-SELECT CAST(b AS int), CAST(b AS float), CAST(b AS decimal), CAST(b AS ascii) FROM t WHERE k = 1;
---> 705032704 | 5000000000.0 | 5000000000 | 5000000000
-SELECT CAST(v AS int), CAST(v AS bigint), CAST(v AS double), CAST(v AS decimal), CAST(v AS text) FROM t WHERE k = 1;
---> 1312754386 | -4362896299872285998 | 1.2345678901234568e29 | 123456789012345678901234567890 | 123456789012345678901234567890
+SELECT CAST(i AS smallint) FROM t WHERE k = 1;
+--! 2200 Invalid value for CAST(… AS smallint): the number is out of the range of smallint
+SELECT CAST(s AS int), CAST(i AS bigint), CAST(i AS float), CAST(i AS text) FROM t WHERE k = 1;
+--> 300 | 70000 | 70000.0 | 70000
+SELECT CAST(b AS int) FROM t WHERE k = 1;
+--! 2200 Invalid value for CAST(… AS int): the number is out of the range of int
+SELECT CAST(b AS float), CAST(b AS decimal), CAST(b AS ascii) FROM t WHERE k = 1;
+--> 5000000000.0 | 5000000000 | 5000000000
+SELECT CAST(v AS bigint) FROM t WHERE k = 1;
+--! 2200 Invalid value for CAST(… AS bigint): the number is out of the range of bigint
+SELECT CAST(v AS double), CAST(v AS decimal), CAST(v AS text) FROM t WHERE k = 1;
+--> 1.2345678901234568e29 | 123456789012345678901234567890 | 123456789012345678901234567890
 SELECT CAST(f AS int), CAST(f AS double), CAST(f AS decimal), CAST(f AS text), CAST(f AS varint) FROM t WHERE k = 1;
 --> 1 | 1.5 | 1.5 | 1.5 | 1
 SELECT CAST(d AS int), CAST(d AS float), CAST(d AS decimal), CAST(d AS text), CAST(d AS bigint) FROM t WHERE k = 1;

@@ -1,7 +1,7 @@
 //! `CAST(a AS type)`: conversions between numeric types, between time types, and to text.
 //!
-//! Casts follow Cassandra, which uses Java's rules. Narrowing an integer keeps its low bits.
-//! Casting a fractional number to an integer truncates it, and floats saturate.
+//! Casting a fractional number to an integer truncates it, as in Cassandra. A number that does not
+//! fit the integer type is an error, where Cassandra wraps around or saturates.
 
 use types::{BigInt, CqlType, Decimal, NUMBER_BYTES_MAX, Value, ValueError};
 
@@ -85,13 +85,13 @@ impl Number {
         })
     }
 
-    #[expect(clippy::cast_possible_truncation, reason = "CAST truncates by definition")]
+    #[expect(clippy::cast_possible_truncation, reason = "a cast to float rounds")]
     fn value(self, to: &CqlType) -> Result<Value, ValueError> {
         Ok(match to {
-            CqlType::Tinyint => Value::Tinyint(self.bits(to)? as i8),
-            CqlType::Smallint => Value::Smallint(self.bits(to)? as i16),
-            CqlType::Int => Value::Int(self.bits(to)? as i32),
-            CqlType::Bigint => Value::Bigint(self.bits(to)?),
+            CqlType::Tinyint => Value::Tinyint(self.narrow(to)?),
+            CqlType::Smallint => Value::Smallint(self.narrow(to)?),
+            CqlType::Int => Value::Int(self.narrow(to)?),
+            CqlType::Bigint => Value::Bigint(self.narrow(to)?),
             CqlType::Varint => Value::Varint(self.integer(to)?),
             CqlType::Decimal => Value::Decimal(self.decimal(to)?),
             CqlType::Float => Value::Float(self.float() as f32),
@@ -99,14 +99,9 @@ impl Number {
         })
     }
 
-    /// Returns the low bits of the integer part.
-    #[expect(clippy::cast_possible_truncation, reason = "float casts saturate")]
-    fn bits(self, to: &CqlType) -> Result<i64, ValueError> {
-        match self {
-            Self::Float(number) if *to == CqlType::Bigint => Ok(number as i64),
-            Self::Float(number) => Ok(i64::from(number as i32)),
-            other => Ok(lowest_bits(&other.integer(to)?)),
-        }
+    /// Returns the integer part, if it fits the type `to`.
+    fn narrow<T: TryFrom<BigInt>>(self, to: &CqlType) -> Result<T, ValueError> {
+        self.integer(to)?.try_into().map_err(|_| ValueError::OutOfRange { kind: to.clone() })
     }
 
     /// The integer part.
@@ -160,14 +155,6 @@ fn truncated(number: Decimal, to: &CqlType) -> Result<BigInt, ValueError> {
     }
     let power = BigInt::from(10).pow(zeros);
     Ok(if scale > 0 { unscaled / power } else { unscaled * power })
-}
-
-/// The lowest 64 bits of a number in two's complement.
-fn lowest_bits(number: &BigInt) -> i64 {
-    let mut bytes = number.to_signed_bytes_le();
-    let sign = if bytes.last().is_some_and(|last| *last >= 0x80) { 0xFF } else { 0 };
-    bytes.resize(8, sign);
-    bytes.first_chunk().copied().map_or(0, i64::from_le_bytes)
 }
 
 /// Builds the error for infinity or NaN, which only floating-point types can hold.

@@ -1,6 +1,6 @@
 //! The math functions `abs`, `exp`, `log`, `log10` and `round`.
 //!
-//! Each returns the type of its argument, cast by Java's rules.
+//! Each returns the type of its argument. A result that does not fit an integer type is an error.
 
 use sql::FunctionId;
 use types::{BigInt, CqlType, Decimal, Value, ValueError};
@@ -47,20 +47,28 @@ impl Math {
 
     pub(super) fn of(self, kind: &CqlType, number: &[u8]) -> Result<Vec<u8>, PlanError> {
         let refused = |source| self.invalid(source);
+        let overflow = || PlanError::Overflow { function: self.name(), kind: kind.clone() };
         let value = match (self, Value::decode(kind, number).map_err(refused)?) {
             (Self::Exp | Self::Log | Self::Log10, Value::Varint(unscaled)) => {
                 let result = self.precise(&Decimal { unscaled, scale: 0 }, kind)?;
                 let result = Value::Decimal(result).encode(&CqlType::Decimal).map_err(refused)?;
-                let overflow = PlanError::Overflow { function: self.name(), kind: kind.clone() };
-                return cast(&CqlType::Decimal, kind, &result).map_err(|_| overflow);
+                return cast(&CqlType::Decimal, kind, &result).map_err(|_| overflow());
             }
             (Self::Exp | Self::Log | Self::Log10, Value::Decimal(number)) => {
                 Value::Decimal(self.precise(&number, kind)?)
             }
-            (Self::Abs, Value::Tinyint(number)) => Value::Tinyint(number.wrapping_abs()),
-            (Self::Abs, Value::Smallint(number)) => Value::Smallint(number.wrapping_abs()),
-            (Self::Abs, Value::Int(number)) => Value::Int(number.wrapping_abs()),
-            (Self::Abs, Value::Bigint(number)) => Value::Bigint(number.wrapping_abs()),
+            (Self::Abs, Value::Tinyint(number)) => {
+                Value::Tinyint(number.checked_abs().ok_or_else(overflow)?)
+            }
+            (Self::Abs, Value::Smallint(number)) => {
+                Value::Smallint(number.checked_abs().ok_or_else(overflow)?)
+            }
+            (Self::Abs, Value::Int(number)) => {
+                Value::Int(number.checked_abs().ok_or_else(overflow)?)
+            }
+            (Self::Abs, Value::Bigint(number)) => {
+                Value::Bigint(number.checked_abs().ok_or_else(overflow)?)
+            }
             (Self::Abs, Value::Varint(number)) => Value::Varint(absolute(number)),
             (Self::Abs, Value::Decimal(Decimal { unscaled, scale })) => {
                 Value::Decimal(Decimal { unscaled: absolute(unscaled), scale })
@@ -83,7 +91,7 @@ impl Math {
                         below + if double - below >= 0.5 { 1.0 } else { 0.0 }
                     }
                 };
-                return cast(&CqlType::Double, kind, &result.to_be_bytes());
+                return cast(&CqlType::Double, kind, &result.to_be_bytes()).map_err(|_| overflow());
             }
             (Self::Round, whole) => whole,
         };

@@ -73,14 +73,13 @@ fn undefined_operations_report_the_cause() {
 }
 
 #[test]
-fn casts_match_java() {
+fn casts_truncate_fractions_and_refuse_overflow() {
     assert_values(&[
         ("CAST((int)-1 AS smallint)", "smallint -1"),
-        ("CAST((varint)36893488147419103231 AS bigint)", "bigint -1"),
+        ("CAST((bigint)-2147483648 AS int)", "int -2147483648"),
         ("CAST((double)-1.9 AS int)", "int -1"),
-        ("CAST((double)1e300 AS bigint)", "bigint 9223372036854775807"),
-        ("CAST((double)NaN AS int)", "int 0"),
-        ("CAST((double)70000.5 AS smallint)", "smallint 4464"),
+        ("CAST((double)127.9 AS tinyint)", "tinyint 127"),
+        ("CAST((double)-0.5 AS int)", "int 0"),
         ("CAST((double)1e20 AS varint)", "varint 100000000000000000000"),
         ("CAST((decimal)-12.75 AS int)", "int -12"),
         ("CAST((decimal)-12.75 AS double)", "double -12.75"),
@@ -91,6 +90,11 @@ fn casts_match_java() {
         ("CAST((bigint)1600000000000 AS date)", "date 2020-09-13"),
     ]);
     assert_refused(&[
+        ("CAST((bigint)2147483648 AS int)", "out of the range of int"),
+        ("CAST((varint)36893488147419103231 AS bigint)", "out of the range of bigint"),
+        ("CAST((double)1e300 AS bigint)", "out of the range of bigint"),
+        ("CAST((double)70000.5 AS smallint)", "out of the range of smallint"),
+        ("CAST((double)NaN AS int)", "infinity or NaN"),
         ("CAST((double)Infinity AS varint)", "infinity or NaN"),
         ("CAST((double)NaN AS decimal)", "infinity or NaN"),
         ("CAST((decimal)1e2000000000 AS varint)", "varint of more than 65536 bytes"),
@@ -140,6 +144,7 @@ fn functions_handle_their_edge_cases() {
     ]);
     assert_refused(&[
         ("log((varint)0)", "log"),
+        ("exp((int)100)", "exp() is out of the range of int"),
         ("mask_inner(v, -1, null)", "mask_inner"),
         ("mask_inner(v, null, null, '**')", "mask_inner"),
         ("collection_sum(w)", "collection_sum() takes one set or list of numbers"),
