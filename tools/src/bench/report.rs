@@ -99,7 +99,9 @@ impl Outcome {
     /// Formats what the table lacks about transfers. Returns `None` for other workloads.
     fn transfer_summary(&self) -> Option<String> {
         let Self { operations, failures, in_flight, .. } = self;
-        let (applied, fewest, overloaded) = (self.applied?, self.fewest_applied?, self.overloaded?);
+        let applied = self.applied?;
+        let fewest = self.fewest_applied?;
+        let overloaded = self.overloaded?;
         let not_applied = operations - applied;
         Some(format!(
             "transfer: {applied} applied, {not_applied} not applied, {failures} failed \
@@ -194,7 +196,8 @@ mod tests {
 
     #[test]
     fn results_round_trip_through_their_file_and_show_changes() {
-        let (before, after) = (report(100), report(200));
+        let before = report(100);
+        let after = report(200);
         let read: Report = serde_json::from_str(&before.json()).unwrap();
         assert_eq!(read, before);
         let text = after.text(Some(&read));

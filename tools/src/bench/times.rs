@@ -49,7 +49,8 @@ mod tests {
 
     #[test]
     fn percentiles_are_those_of_all_times_together() {
-        let (mut one, mut other) = (Histogram::default(), Histogram::default());
+        let mut one = Histogram::default();
+        let mut other = Histogram::default();
         (1..=90).for_each(|_| one.note(Duration::from_millis(1)));
         (1..=10).for_each(|_| other.note(Duration::from_millis(100)));
         one.add(&other);

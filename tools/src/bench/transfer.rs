@@ -68,7 +68,8 @@ impl Accounts {
         choice: u64,
     ) -> Result<bool, String> {
         let mut random = Rng::with_seed(choice);
-        let (from, keys) = (i64::from(from), i64::from(keys));
+        let from = i64::from(from);
+        let keys = i64::from(keys);
         let to = (from + random.i64(1..keys)) % keys;
         let amount = random.i64(1..=AMOUNT_MAX);
         let values = (amount, self.run, from, amount, amount, self.run, to, Uuid::new_v4());

@@ -196,22 +196,25 @@ impl Tables {
             session.prepare(&text).await.map(Prepared::routed)
         };
         create("cells", ONE_VALUE, (!plain).then_some("lww")).await?;
-        let (mut siblings, mut merge, mut increment, mut series) = (None, None, None, None);
+        let mut siblings = None;
         if !plain {
             create("versions", ONE_VALUE, Some("siblings")).await?;
             let read = prepare("SELECT context(), v FROM versions WHERE k = ?").await?;
             let write = "INSERT INTO versions (k, v) VALUES (?, ?) USING CONTEXT ?";
             siblings = Some((read, prepare(write).await?));
         }
+        let mut merge = None;
         if workloads.iter().any(|it| matches!(it, Workload::MergeWrite | Workload::MergeRead)) {
             create("merged", ONE_VALUE, Some("merge")).await?;
             let read = prepare("SELECT v FROM merged WHERE k = ?").await?;
             merge = Some((read, prepare("INSERT INTO merged (k, v) VALUES (?, ?)").await?));
         }
+        let mut increment = None;
         if workloads.iter().any(|it| matches!(it, Workload::Increment | Workload::HotIncrement)) {
             create("counters", "k bigint PRIMARY KEY, n counter", None).await?;
             increment = Some(prepare("UPDATE counters SET n = n + 1 WHERE k = ?").await?);
         }
+        let mut series = None;
         if workloads.iter().any(|it| it.has_partitions()) {
             let columns = "k bigint, at bigint, v blob, PRIMARY KEY (k, at)";
             create("series", columns, (!plain).then_some("lww")).await?;
@@ -230,10 +233,11 @@ impl Tables {
             let [insert, select] = points::statements(table);
             Ok::<_, ExecuteError>(Points::new(prepare(&insert).await?, prepare(&select).await?))
         };
-        let (mut points, mut merged_points) = (None, None);
+        let mut points = None;
         if workloads.iter().any(|it| matches!(it, Workload::Batch | Workload::Slice)) {
             points = Some(points_in("points", (!plain).then_some("lww")).await?);
         }
+        let mut merged_points = None;
         if workloads.contains(&Workload::MergeBatch) {
             merged_points = Some(points_in("merged_points", Some("merge")).await?);
         }
@@ -319,7 +323,8 @@ impl Tables {
             return self.points(workload)?.read(&self.session, key).await.map(|()| true);
         }
         let bytes = |number: i64| Some(Bytes::copy_from_slice(&number.to_be_bytes()));
-        let (partition, at) = (i64::from(key / PARTITION_ROWS), i64::from(key % PARTITION_ROWS));
+        let partition = i64::from(key / PARTITION_ROWS);
+        let at = i64::from(key % PARTITION_ROWS);
         let key = bytes(key.into());
         let writes = match workload {
             Workload::Mixed | Workload::PartitionMixed => choice.is_multiple_of(2),
