@@ -15,7 +15,8 @@
 //! three nodes, replication factor 3, QUORUM, and an fsync before each acknowledgement.
 //!
 //! `STARLING` is the path of the binary, and `docs/performance.md` lists the other environment
-//! variables. With `BASELINE`, `beside/baseline.rs` replaces the first two parts.
+//! variables. With `BASELINE`, `beside/baseline.rs` replaces the first two parts. With `CASSANDRA`,
+//! the parts `mix`, `uncached` and `footprint` load that cluster too (`beside/cassandra.rs`).
 
 #![allow(clippy::print_stdout, reason = "the benchmark prints its results")]
 #![allow(
@@ -39,6 +40,8 @@ mod mix;
 mod points;
 #[path = "beside/secured.rs"]
 mod secured;
+#[path = "beside/sstables.rs"]
+mod sstables;
 #[path = "beside/transactions.rs"]
 mod transactions;
 #[path = "beside/uncached.rs"]
@@ -58,6 +61,8 @@ use rustix::time::{ClockId, clock_gettime};
 use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
+
+use self::cassandra::Cassandra;
 
 const PARTS: [&str; 6] = ["saturated", "secured", "mix", "uncached", "footprint", "transactions"];
 
@@ -144,9 +149,16 @@ fn main() -> Result<()> {
     let chosen = env::var("PARTS").unwrap_or_else(|_| PARTS.join(","));
     let is_known = chosen.split(',').all(|part| PARTS.contains(&part));
     ensure!(is_known, "PARTS={chosen}: choose among {}", PARTS.join(","));
+    let cassandra = Cassandra::from_environment()?;
+    let cassandra = cassandra.as_ref();
+    let mut cold = cassandra;
     let mut slower = Vec::new();
     let mut missed = Vec::new();
     for part in chosen.split(',') {
+        // Only these parts measure Cassandra's CPU time.
+        if matches!(part, "mix" | "uncached") {
+            cold.take().map(Cassandra::warm_up).transpose()?;
+        }
         let begun = wait::now();
         match (part, &programs.baseline) {
             ("saturated", None) => show(&saturate(&programs.starling)?),
@@ -154,9 +166,9 @@ fn main() -> Result<()> {
                 slower.extend(baseline::compare(&programs.starling, other)?);
             }
             ("secured", None) => show(&secured::measure(&programs.starling)?),
-            ("mix", _) => slower.extend(mix::compare(&programs)?),
-            ("uncached", _) => slower.extend(uncached::compare(&programs)?),
-            ("footprint", _) => footprint::measure(&programs)?,
+            ("mix", _) => slower.extend(mix::compare(&programs, cassandra)?),
+            ("uncached", _) => slower.extend(uncached::compare(&programs, cassandra)?),
+            ("footprint", _) => footprint::measure(&programs, cassandra)?,
             ("transactions", _) => {
                 slower.extend(transactions::compare(&programs)?);
                 missed.extend(transactions::measure(&programs.starling)?);
@@ -282,7 +294,8 @@ fn bench_outcomes(
 fn timed(count: u32, operations: impl FnOnce() -> Result<()>) -> Result<Cost> {
     let cpu_time =
         || Duration::try_from(clock_gettime(ClockId::ProcessCPUTime)).unwrap_or_default();
-    let (begun, cpu) = (wait::now(), cpu_time());
+    let begun = wait::now();
+    let cpu = cpu_time();
     operations()?;
     let cpu_us = cpu_time().saturating_sub(cpu).as_secs_f64() * 1e6 / f64::from(count);
     Ok(Cost { cpu_us, per_second: f64::from(count) / begun.elapsed().as_secs_f64() })

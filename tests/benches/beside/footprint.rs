@@ -1,17 +1,13 @@
 //! The bytes of SSTables that a point of a time series takes, by the way in which it arrives.
 //!
 //! Each case has a new node. Only the files with rows count, because the others, such as the
-//! journal's, do not grow with the data.
+//! journal's, do not grow with the data. Cassandra gets the cases of LWW tables, each in a new
+//! table with its default compression.
 
-use std::collections::BTreeMap;
-use std::fs;
-use std::path::PathBuf;
-use std::time::Duration;
-
-use anyhow::{Result, ensure};
-use harness::{Cluster, wait};
+use anyhow::Result;
 
 use super::Programs;
+use super::cassandra::Cassandra;
 use super::lockstep::{self, Draw, Request, Side, Workload};
 use super::mix::MANY;
 use super::points::{self, BATCH_ROWS, INSERT};
@@ -22,10 +18,6 @@ const IN_FLIGHT: usize = 200;
 
 /// A jittered point is late by less than this.
 const JITTER_MS: usize = 200;
-
-/// Compactions have ended when no SSTable has changed for this time.
-const QUIET: Duration = Duration::from_secs(3);
-const COMPACTION_LIMIT: Duration = Duration::from_mins(3);
 
 const SINGLY: Workload = Workload::new("singly", IN_FLIGHT, |draw| point(draw, INSERT, 0));
 const JITTERED: Workload = Workload::new("singly, with jittered times", IN_FLIGHT, |draw| {
@@ -49,10 +41,11 @@ const CASES: [(&str, Workload, usize); 6] = [
 ];
 
 /// Prints the bytes per point of each case.
-pub(super) fn measure(programs: &Programs) -> Result<()> {
+pub(super) fn measure(programs: &Programs, cassandra: Option<&Cassandra>) -> Result<()> {
     let count = 3 * points::count()?.next_multiple_of(BATCH_ROWS);
     for (index, (mode, workload, rows)) in CASES.iter().enumerate() {
         let mut sides = Side::start(programs, |program| small_caches(program).nodes(1))?;
+        sides.extend(cassandra.filter(|_| *mode == "lww").map(Side::cassandra).transpose()?);
         if index == 0 {
             let sizes = sides.iter().map(|side| format!("bytes per point, {}", side.name));
             let head = [format!("{count} points"), "mode".to_owned()].into_iter().chain(sizes);
@@ -62,7 +55,7 @@ pub(super) fn measure(programs: &Programs) -> Result<()> {
         lockstep::fill(&mut sides, workload, 0..count / rows)?;
         let mut cells = Vec::new();
         for mut side in sides {
-            let bytes = u32::try_from(stored_bytes(side.cluster()?)?)?;
+            let bytes = u32::try_from(side.stored_bytes("points")?)?;
             cells.push(format!("{:.1}", f64::from(bytes) / f64::from(u32::try_from(count)?)));
             side.finish()?;
         }
@@ -71,58 +64,8 @@ pub(super) fn measure(programs: &Programs) -> Result<()> {
     Ok(())
 }
 
-/// Waits until the nodes have no compaction left to do.
-pub(super) fn wait_compacted(cluster: &Cluster) -> Result<()> {
-    let mut last = BTreeMap::new();
-    let mut changed_at = wait::now();
-    wait::until_true("the compactions to end", COMPACTION_LIMIT, || {
-        let current = sstables(cluster)?;
-        if current != last {
-            last = current;
-            changed_at = wait::now();
-        }
-        let is_quiet = changed_at.elapsed() >= QUIET;
-        Ok(is_quiet && cluster.total("starling_store_compaction_pending_bytes")? == 0)
-    })
-}
-
 /// Writes the next point of each series in turn.
 fn point(draw: &mut Draw, insert: &str, late_ms: usize) -> Request {
     let at_ms = points::time_ms(draw.number / SERIES) + late_ms;
     Request::prepared(insert, points::row(draw, draw.number % SERIES, at_ms))
-}
-
-/// Returns the size of the only node's SSTables with rows, and leaves the node stopped.
-fn stored_bytes(cluster: &mut Cluster) -> Result<u64> {
-    // A start writes the rows of the WAL into SSTables.
-    cluster.node(0).stop()?;
-    cluster.bring_up(0)?;
-    wait_compacted(cluster)?;
-    cluster.node(0).stop()?;
-    let mut sum = 0;
-    for (path, bytes) in sstables(cluster)? {
-        // The property `rocksdb.column.family.name` is near the end.
-        if fs::read(path)?.windows(8).rev().take(4_000).any(|window| window == b"namerows") {
-            sum += bytes;
-        }
-    }
-    ensure!(sum > 0, "no SSTable has rows");
-    Ok(sum)
-}
-
-/// Returns the SSTables of all nodes, with their sizes.
-fn sstables(cluster: &Cluster) -> Result<BTreeMap<PathBuf, u64>> {
-    let mut sizes = BTreeMap::new();
-    for node in cluster.nodes() {
-        for entry in fs::read_dir(node.data_dir().join("rows"))? {
-            let path = entry?.path();
-            // A compaction may have deleted the file meanwhile.
-            if path.extension().is_some_and(|extension| extension == "sst")
-                && let Ok(metadata) = path.metadata()
-            {
-                sizes.insert(path, metadata.len());
-            }
-        }
-    }
-    Ok(sizes)
 }

@@ -16,10 +16,10 @@ use harness::cql::{self, Ask, Batch, BatchStatement, opcode};
 use harness::{Client, Cluster, Consistency, TestRng, admin, wait};
 
 use super::cassandra::Cassandra;
-use super::{Programs, RATIO_MAX, cpu};
+use super::{Programs, RATIO_MAX, cpu, sstables};
 
 /// The keyspace, for which `$` stands in a statement.
-const KEYSPACE: &str = "starling_lockstep";
+pub(super) const KEYSPACE: &str = "starling_lockstep";
 
 const BASELINE: &str = "baseline";
 
@@ -127,14 +127,16 @@ impl Side {
         [("Starling", &programs.starling)].into_iter().chain(baseline).map(start).collect()
     }
 
+    /// Connects to Cassandra, and drops the tables that an interrupted run has left.
     pub(super) fn cassandra(cassandra: &Cassandra) -> Result<Self> {
+        cassandra.drop_tables()?;
         Self::connect("Cassandra", &cassandra.nodes, Servers::Cassandra(cassandra.clone()))
     }
 
     /// Creates the tables, and waits until all nodes know them. Cassandra has no conflict modes,
     /// and tables with counters have their own.
     pub(super) fn define(&mut self, mode: &str, tables: &[&str]) -> Result<()> {
-        let factor = self.cluster().map_or(3, |cluster| cluster.nodes().len());
+        let factor = self.clients.len();
         let keyspace = cql::simple_keyspace(&format!("IF NOT EXISTS {KEYSPACE}"), factor);
         self.clients[0].run(&keyspace)?;
         for table in tables {
@@ -148,13 +150,33 @@ impl Side {
                 wait::until_ok(&select, SCHEMA_LIMIT, || client.prepared_id(&select))?;
             }
         }
-        Ok(())
+        match &self.servers {
+            Servers::Starling(_) => Ok(()),
+            Servers::Cassandra(cassandra) => cassandra.wait_schema(),
+        }
     }
 
     pub(super) fn cluster(&mut self) -> Result<&mut Cluster> {
         match &mut self.servers {
             Servers::Starling(cluster) => Ok(cluster),
             Servers::Cassandra(_) => bail!("the benchmark has not started Cassandra's nodes"),
+        }
+    }
+
+    /// Waits until the nodes have no compaction left to do. Cassandra first flushes `table`,
+    /// because its memtables would keep all rows.
+    pub(super) fn wait_compacted(&self, table: &str) -> Result<()> {
+        match &self.servers {
+            Servers::Starling(cluster) => sstables::wait_compacted(cluster),
+            Servers::Cassandra(cassandra) => cassandra.flush(table).map(drop),
+        }
+    }
+
+    /// Returns the size of one replica's SSTables of `table`, which must be the only table.
+    pub(super) fn stored_bytes(&mut self, table: &str) -> Result<u64> {
+        match &mut self.servers {
+            Servers::Starling(cluster) => sstables::stored_bytes(cluster),
+            Servers::Cassandra(cassandra) => cassandra.flush(table),
         }
     }
 
@@ -169,11 +191,12 @@ impl Side {
         Ok(())
     }
 
-    /// Stops the nodes that the benchmark has started.
+    /// Stops the nodes that the benchmark has started. Cassandra drops its tables instead, so that
+    /// their compactions do not count for later workloads.
     pub(super) fn finish(self) -> Result<()> {
         match self.servers {
             Servers::Starling(cluster) => cluster.finish(),
-            Servers::Cassandra(_) => Ok(()),
+            Servers::Cassandra(cassandra) => cassandra.drop_tables(),
         }
     }
 

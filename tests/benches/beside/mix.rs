@@ -112,7 +112,7 @@ const FILLS: [(Workload, usize); 4] = [
 ];
 
 /// Prints a table for each mode. Returns the workloads that are slower than on the baseline.
-pub(super) fn compare(programs: &Programs) -> Result<Vec<String>> {
+pub(super) fn compare(programs: &Programs, cassandra: Option<&Cassandra>) -> Result<Vec<String>> {
     let only = env::var("MIX_ONLY").unwrap_or_default();
     let workloads: Vec<_> =
         WORKLOADS.into_iter().filter(|workload| workload.name.contains(&only)).collect();
@@ -120,14 +120,10 @@ pub(super) fn compare(programs: &Programs) -> Result<Vec<String>> {
     let turns = u32::try_from(MODES.len() * workloads.len())?;
     let time_of_each = wait::duration_of("MIX_S", TIME)? / turns;
     let passes = u32::try_from(time_of_each.as_millis().div_ceil(TURN_MAX.as_millis()))?.max(1);
-    let cassandra = Cassandra::from_environment()?;
-    if let Some(cassandra) = &cassandra {
-        cassandra.warm_up()?;
-    }
     let mut slower = Vec::new();
     for mode in MODES {
         let mut sides = Side::start(programs, builder)?;
-        sides.extend(cassandra.as_ref().map(Side::cassandra).transpose()?);
+        sides.extend(cassandra.map(Side::cassandra).transpose()?);
         set_up(&mut sides, mode)?;
         let title = format!("{mode} tables");
         let turn = time_of_each / passes;

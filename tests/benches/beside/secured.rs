@@ -108,8 +108,11 @@ fn during_flood<T>(node: IpAddr, round: u8, work: impl FnOnce() -> Result<T>) ->
 
 async fn flood(node: IpAddr, round: u8, is_over: &AtomicBool) -> Result<()> {
     static ANSWERED: AtomicU32 = AtomicU32::new(0);
-    let (mut tasks, mut ticks) = (JoinSet::new(), tokio::time::interval(Duration::from_millis(1)));
-    let (begun, mut logins, mut sent) = (wait::now(), JoinSet::new(), 0);
+    let mut tasks = JoinSet::new();
+    let mut ticks = tokio::time::interval(Duration::from_millis(1));
+    let begun = wait::now();
+    let mut logins = JoinSet::new();
+    let mut sent = 0;
     while sent < FLOOD_MS_MAX && !is_over.load(Ordering::Relaxed) {
         ticks.tick().await;
         sent += 1;
@@ -140,7 +143,8 @@ async fn flood(node: IpAddr, round: u8, is_over: &AtomicBool) -> Result<()> {
     let slowest =
         logins.join_all().await.into_iter().collect::<Result<Vec<_>>>()?.into_iter().max();
     let slowest = slowest.unwrap_or_default();
-    let (answered, took) = (ANSWERED.swap(0, Ordering::Relaxed), begun.elapsed());
+    let answered = ANSWERED.swap(0, Ordering::Relaxed);
+    let took = begun.elapsed();
     eprintln!(
         "flood of {took:.1?}: {answered} of {sent} guesses answered, slowest login {slowest:.2?}"
     );
@@ -157,7 +161,8 @@ async fn connect(node: IpAddr, from: [u8; 4]) -> Result<TcpStream> {
 async fn log_in(node: IpAddr, from: [u8; 4], password: &str) -> Result<u8> {
     let token = format!("\0bench\0{password}");
     let token = [&u32::try_from(token.len())?.to_be_bytes(), token.as_bytes()].concat();
-    let (mut stream, mut header) = (connect(node, from).await?, [0; 5]);
+    let mut stream = connect(node, from).await?;
+    let mut header = [0; 5];
     for (opcode, body) in [(0x01, &b"\0\x01\0\x0bCQL_VERSION\0\x053.0.0"[..]), (0x0F, &token)] {
         let length = u32::try_from(body.len())?.to_be_bytes();
         stream.write_all(&[&[4, 0, 0, 0, opcode], &length[..], body].concat()).await?;

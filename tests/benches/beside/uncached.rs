@@ -2,6 +2,9 @@
 //!
 //! The nodes get small caches, so that the tables are filled in about a minute. The rows still fit
 //! in the operating system's page cache, so this measures CPU time and not the disk.
+//!
+//! Cassandra gets the large data set. By default it caches neither rows nor blocks, so its reads go
+//! to SSTables once it has flushed its memtables.
 
 use std::time::Duration;
 
@@ -9,7 +12,7 @@ use anyhow::{Result, ensure};
 use harness::Node;
 use harness::cluster::Builder;
 
-use super::footprint::wait_compacted;
+use super::cassandra::Cassandra;
 use super::lockstep::{self, Draw, Request, Side, Workload, bigint};
 use super::mix::{self, INSERT_NAME, MANY, SMALL, TURN_MAX};
 use super::points::{self, BATCH_ROWS, SLICE_ROWS};
@@ -23,13 +26,17 @@ const GROWTH: usize = 10;
 const PASSES: u32 = 3;
 const SLICE_TIME: Duration = Duration::from_secs(10);
 
+/// The passes of unmeasured reads, in which Cassandra's JVM compiles the code that the mix lacks.
+const UNMEASURED_PASSES: u32 = 8;
+
 const APPEND: Workload = Workload::new("points", MANY, |draw| points::next_batch(draw, SERIES));
 const ADD_ROW: Workload = Workload::new("rows", SMALL, |draw| write_row(draw.number, draw));
 const SLICE: Workload = Workload::new("slice of 500 points", MANY, |draw| {
     points::slice(draw, SERIES, draw.size / SERIES)
 });
 
-/// A side's size is the number of its points. It has a tenth as many rows of 200 bytes.
+/// A side's size is the number of its points. It has a tenth as many rows of 200 bytes. Only the
+/// last workload writes.
 const WORKLOADS: [Workload; 5] = [
     Workload::new("newest 10 points", SMALL, |draw| {
         let select = "SELECT at, v FROM $.points WHERE k = ? ORDER BY at DESC LIMIT 10";
@@ -49,17 +56,26 @@ const WORKLOADS: [Workload; 5] = [
 ];
 
 /// Prints two tables. Returns the workloads that are slower than on the baseline.
-pub(super) fn compare(programs: &Programs) -> Result<Vec<String>> {
+pub(super) fn compare(programs: &Programs, cassandra: Option<&Cassandra>) -> Result<Vec<String>> {
     let count = points::count()?.next_multiple_of(SERIES * BATCH_ROWS);
     ensure!(count >= SERIES * SLICE_ROWS, "POINTS must be at least {}", SERIES * SLICE_ROWS);
-    let mut sides = with_points(programs, count * GROWTH)?;
+    let mut sides = with_points(Side::start(programs, small_caches)?, count * GROWTH)?;
     let builds = sides.len();
-    sides.extend(with_points(programs, count)?);
+    sides.extend(with_points(Side::start(programs, small_caches)?, count)?);
     compare_sizes(&mut sides)?;
     sides.drain(builds..).try_for_each(Side::finish)?;
 
+    if let Some(cassandra) = cassandra {
+        sides.extend(with_points(vec![Side::cassandra(cassandra)?], count * GROWTH)?);
+    }
     lockstep::fill(&mut sides, &ADD_ROW, 0..count)?;
-    sides.iter_mut().try_for_each(|side| wait_compacted(side.cluster()?))?;
+    for table in ["points", "names"] {
+        sides.iter().try_for_each(|side| side.wait_compacted(table))?;
+    }
+    if cassandra.is_some() {
+        let [reads @ .., _] = &WORKLOADS;
+        lockstep::take_turns("unmeasured reads", &mut sides, reads, UNMEASURED_PASSES, TURN_MAX)?;
+    }
     let slower = lockstep::compare("beyond the cache", &mut sides, &WORKLOADS, PASSES, TURN_MAX)?;
     sides.into_iter().try_for_each(Side::finish)?;
     Ok(slower)
@@ -70,9 +86,8 @@ pub(super) fn small_caches(program: &str) -> Builder {
     builder(program).set("store.cache_bytes=8MiB").set("store.memtable_bytes=2MiB")
 }
 
-fn with_points(programs: &Programs, count: usize) -> Result<Vec<Side>> {
+fn with_points(mut sides: Vec<Side>, count: usize) -> Result<Vec<Side>> {
     eprintln!("writing {count} points");
-    let mut sides = Side::start(programs, small_caches)?;
     for side in &mut sides {
         side.size = count;
         side.define("lww", &[points::TABLE, mix::NAMES])?;
@@ -85,7 +100,7 @@ fn with_points(programs: &Programs, count: usize) -> Result<Vec<Side>> {
 fn compare_sizes(sides: &mut [Side]) -> Result<()> {
     // Anti-entropy keeps hashes of recent writes, however many rows are stored.
     sides.iter_mut().try_for_each(Side::restart)?;
-    sides.iter_mut().try_for_each(|side| wait_compacted(side.cluster()?))?;
+    sides.iter().try_for_each(|side| side.wait_compacted("points"))?;
     let usage = lockstep::measure(sides, &SLICE, SLICE_TIME)?;
     let head = [SLICE.name, "points", "CPU", "relative to the fewest points", "memory of a node"];
     lockstep::print_head(&head.map(str::to_owned));
