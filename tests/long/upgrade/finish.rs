@@ -16,7 +16,7 @@ use super::{PREVIOUS, cluster_of, released, restart_with, start_and_wait};
 use crate::packed::{self, points};
 
 /// What `starling status` says until the last node is upgraded.
-const UNFINISHED: &str = "the upgrade is unfinished";
+pub(super) const UNFINISHED: &str = "the upgrade is unfinished";
 
 /// What both sides log when the previous release connects afterwards.
 const NO_WAY_BACK: &str = "runs 0.1.7, but all members of this cluster have run 0.2.0";

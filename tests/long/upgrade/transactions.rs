@@ -7,8 +7,8 @@ use harness::place;
 use super::finish::wait_finished;
 use super::{PREVIOUS, cluster_of, released, restart_with};
 
-const TABLE: &str = "CREATE TABLE app.accounts (k int PRIMARY KEY, balance int)";
-const TRANSFER: &str = "BEGIN BATCH \
+pub(super) const TABLE: &str = "CREATE TABLE app.accounts (k int PRIMARY KEY, balance int)";
+pub(super) const TRANSFER: &str = "BEGIN BATCH \
     UPDATE app.accounts SET balance = balance - 30 WHERE k = 1 IF balance >= 30; \
     UPDATE app.accounts SET balance = balance + 30 WHERE k = 2 IF EXISTS; APPLY BATCH";
 const GUARDS: [&str; 2] = [
