@@ -4,6 +4,7 @@
 //! Without it these tests fail, so `make` skips them and says so.
 
 mod compression;
+mod datacenters;
 mod dropped;
 mod finish;
 mod full_stop;

@@ -1,5 +1,5 @@
 //! An application on the unmodified `scylla` driver, with node discovery. It inserts, reads and
-//! deletes rows in both kinds of tables at QUORUM, and records every acknowledgement and error.
+//! deletes rows in both kinds of tables, and records every acknowledgement and error.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -44,7 +44,7 @@ pub(crate) struct Application {
 }
 
 struct Table {
-    name: &'static str,
+    name: String,
     insert: PreparedStatement,
     select: PreparedStatement,
     delete: PreparedStatement,
@@ -67,12 +67,16 @@ pub(crate) struct Errors {
 
 /// Opens a session at QUORUM without retries, so that every error is visible.
 pub(super) fn connect(node: IpAddr) -> Result<(Runtime, Session)> {
-    connect_with(node, SessionBuilder::new())
+    connect_with(node, SessionBuilder::new(), Consistency::Quorum)
 }
 
-fn connect_with(node: IpAddr, builder: SessionBuilder) -> Result<(Runtime, Session)> {
+fn connect_with(
+    node: IpAddr,
+    builder: SessionBuilder,
+    level: Consistency,
+) -> Result<(Runtime, Session)> {
     let runtime = Builder::new_current_thread().enable_all().build()?;
-    let profile = ExecutionProfile::builder().consistency(Consistency::Quorum);
+    let profile = ExecutionProfile::builder().consistency(level);
     let profile = profile.retry_policy(Arc::new(FallthroughRetryPolicy)).build().into_handle();
     let builder = builder.known_node_addr(SocketAddr::new(node, CQL_PORT));
     let session = runtime.block_on(builder.default_execution_profile_handle(profile).build())?;
@@ -81,12 +85,22 @@ fn connect_with(node: IpAddr, builder: SessionBuilder) -> Result<(Runtime, Sessi
 
 impl Application {
     pub(crate) fn connect(node: IpAddr) -> Result<Self> {
-        Self::over(connect(node)?)
+        Self::over("app", connect(node)?)
+    }
+
+    /// Like [`Self::connect`], for the same tables in another keyspace and with other settings.
+    pub(crate) fn connect_to(
+        keyspace: &str,
+        node: IpAddr,
+        builder: SessionBuilder,
+        level: Consistency,
+    ) -> Result<Self> {
+        Self::over(keyspace, connect_with(node, builder, level)?)
     }
 
     /// Returns the same application with a new session, as after a restart with other settings.
     pub(crate) fn reconnect(self, node: IpAddr, builder: SessionBuilder) -> Result<Self> {
-        let fresh = Self::over(connect_with(node, builder)?)?;
+        let fresh = Self::connect_to("app", node, builder, Consistency::Quorum)?;
         for (old, new) in self.tables.iter().zip(&fresh.tables) {
             new.next.store(old.next.load(Ordering::Relaxed), Ordering::Relaxed);
             std::mem::swap(&mut *old.promised.lock(), &mut *new.promised.lock());
@@ -94,19 +108,20 @@ impl Application {
         Ok(fresh)
     }
 
-    fn over((runtime, session): (Runtime, Session)) -> Result<Self> {
+    fn over(keyspace: &str, (runtime, session): (Runtime, Session)) -> Result<Self> {
         let prepare = |text: String| runtime.block_on(session.prepare(text));
-        let table = |name| -> Result<Table> {
+        let table = |name: &str| -> Result<Table> {
+            let name = format!("{keyspace}.{name}");
             Ok(Table {
-                name,
                 insert: prepare(format!("INSERT INTO {name} (k, v) VALUES (?, '{:200}')", ""))?,
                 select: prepare(format!("SELECT k FROM {name} WHERE k = ?"))?,
                 delete: prepare(format!("DELETE FROM {name} WHERE k = ?"))?,
+                name,
                 next: AtomicI64::new(0),
                 promised: Mutex::default(),
             })
         };
-        let tables = [table("app.kept")?, table("app.last")?];
+        let tables = [table("kept")?, table("last")?];
         Ok(Self { session, tables, errors: Mutex::default(), runtime })
     }
 
