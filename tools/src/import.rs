@@ -107,7 +107,8 @@ pub struct ImportArgs {
     /// the source lacks. With --verify, only list the keys that it would change.
     #[arg(long, conflicts_with = "schema_only")]
     mirror: bool,
-    /// Do not wait in a terminal before changing a table that already has rows.
+    /// Import into a table that already has rows, even if that can undo newer writes. Without it,
+    /// the command asks in a terminal, and otherwise fails unless --mirror is given.
     #[arg(long)]
     yes: bool,
     /// Where the source does not report how long a row lives, let it expire with its values, or
@@ -243,7 +244,7 @@ impl Import<'_> {
             plan.allow_plain_writes()?;
         }
         let tables = if self.args.schema_only { &[] } else { &plan.tables[..] };
-        let filled = self.confirm_filled(tables).await?;
+        let filled = self.confirm_filled(tables, &state).await?;
         plan.apply(self.target.session).await?;
         let (mut total, mut differences) = (Tally::default(), 0);
         for table in tables {
@@ -269,11 +270,12 @@ impl Import<'_> {
         if differences > 0 { Err(ImportError::Differences { differences }) } else { Ok(()) }
     }
 
-    /// Returns the tables of the target that already have rows. It warns about them, and lets the
-    /// user cancel before anything is written.
+    /// Returns the tables of the target that already have rows. It warns about them, and needs the
+    /// user's consent before anything is written, unless it continues an interrupted import.
     async fn confirm_filled<'t>(
         &self,
         tables: &'t [TableCopy],
+        state: &ImportState,
     ) -> Result<Vec<&'t TableName>, ImportError> {
         let (mut filled, mut is_destructive) = (Vec::new(), false);
         for table in tables.iter().filter(|table| table.exists) {
@@ -285,12 +287,15 @@ impl Import<'_> {
             let is_weak = is_blind && self.target.level != self.args.level;
             let level = if is_weak { Consistency::One } else { self.target.level };
             if !target.is_empty(TokenRange::RING, level).await? {
-                is_destructive |= warnings::warn_of_rows(&passes);
+                let is_begun =
+                    |pass: &Layout| state.has_begun(&pass.identity(), pass.target.truncations);
+                let is_resumed = !self.args.mirror && passes.iter().any(is_begun);
+                is_destructive |= warnings::warn_of_rows(&passes) && !is_resumed;
                 filled.push(&table.target);
             }
         }
         if is_destructive && !self.args.yes {
-            warnings::confirm(self.args.mirror).await?;
+            warnings::confirm(self.args.mirror)?;
         }
         Ok(filled)
     }

@@ -2,7 +2,7 @@
 
 use anyhow::{Result, ensure};
 use harness::Cluster;
-use harness::terminal::{CTRL_C, Terminal};
+use harness::terminal::Terminal;
 
 use super::{Importer, MODES, STATE, ensure_says};
 
@@ -35,7 +35,7 @@ fn a_second_import_replaces_assigned_collections_and_says_what_remains() -> Resu
 }
 
 #[test]
-fn a_terminal_can_cancel_and_only_a_mirror_waits_for_an_answer() -> Result<()> {
+fn newer_writes_are_undone_only_with_consent() -> Result<()> {
     let cluster = Cluster::builder("import-asks").nodes(1).start()?;
     let table = "CREATE TABLE app.t (k int PRIMARY KEY, a counter, b counter)";
     cluster.define_app(1, &[table, "UPDATE app.t SET a = a + 1 WHERE k = 1"])?;
@@ -47,8 +47,8 @@ fn a_terminal_can_cancel_and_only_a_mirror_waits_for_an_answer() -> Result<()> {
     for (more, prompt, reply, row) in [
         ("--mirror", "Continue?", "\n", "2 | 1"),
         ("--mirror", "Continue?", "y\n", "1 | null"),
-        ("", "Press Ctrl-C", CTRL_C, "2 | 1"),
-        ("", "Press Ctrl-C", "", "1 | null"),
+        ("", "Continue?", "\n", "2 | 1"),
+        ("", "Continue?", "y\n", "1 | null"),
         ("--yes", "The import undoes", "", "1 | null"),
         ("--mirror --yes", "--mirror deletes", "", "1 | null"),
     ] {
@@ -59,6 +59,14 @@ fn a_terminal_can_cancel_and_only_a_mirror_waits_for_an_answer() -> Result<()> {
         terminal.type_in(reply)?;
         assert_eq!(terminal.wait_end()?.success(), row == "1 | null");
         assert_eq!(client.rows("SELECT a, b FROM app.u")?.shown()?, [row]);
+    }
+    // These commands have no terminal.
+    for consent in ["--yes", "--mirror"] {
+        client.run("UPDATE app.u SET a = a + 1 WHERE k = 1")?;
+        ensure_says(&importer.exit_with(1, &options)?.stderr, "add --yes")?;
+        assert_eq!(client.rows("SELECT a FROM app.u")?.shown()?, ["2"]);
+        importer.succeed(&format!("{options} {consent}"))?;
+        assert_eq!(client.rows("SELECT a FROM app.u")?.shown()?, ["1"]);
     }
     cluster.finish()
 }
@@ -101,7 +109,7 @@ fn columns_that_only_the_target_has_keep_their_values() -> Result<()> {
         assert_eq!(rows, ["1 | 1 | 7 | 8"; 2], "{mode}");
     }
 
-    let options = "--table app.t --into app.siblings";
+    let options = "--table app.t --into app.siblings --yes";
     let select = "SELECT v, x FROM app.siblings WHERE k = 1";
     client.run("INSERT INTO app.t (k, c, v) VALUES (1, 1, 2)")?;
     importer.succeed(options)?;

@@ -123,7 +123,7 @@ impl Sides {
         ensure_says(&said, "kinds.t: 1 row had only a key")?;
         ensure!(said.contains("cannot keep apart") == (mode == "siblings"), "{said}");
         // A second import finds every row in the target.
-        let said = self.importer.succeed(&options)?;
+        let said = self.importer.succeed(&format!("{options} --yes"))?;
         ensure!(!said.contains("replaced"), "{said}");
         if mode == "siblings" {
             let extended = ["kinds.t: k = 2 AND c = 'mixed': the TTL of home differs"];

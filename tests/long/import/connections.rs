@@ -80,7 +80,7 @@ fn a_local_level_stays_in_the_data_center_of_the_contact_point() -> Result<()> {
     ensure_says(&importer.succeed(&options)?, "imported 100 rows")?;
     let coordinates = |node| anyhow::Ok(admin::metrics(node)?.contains("level=\"LOCAL_QUORUM\""));
     assert_eq!([coordinates(near)?, coordinates(far)?], [true, false]);
-    let both = importer.succeed(&format!("{options} --from {far}"))?;
+    let both = importer.succeed(&format!("{options} --from {far} --yes"))?;
     ensure_says(&both, "LOCAL_QUORUM uses datacenter1, the first of")?;
     assert!(!coordinates(far)?);
     cluster.finish()

@@ -66,13 +66,20 @@ fn counters_count_once_through_kills_and_a_lost_state_file() -> Result<()> {
     let importer = Importer::new(cluster.addresses()[0])?;
     let options = "--table app.t --into app.u";
     importer.kill_after(&format!("{options} --rate 250"), 500)?;
+    ensure_says(&importer.succeed(options)?, "resuming the import of")?;
+    ensure_copied(&cluster, "u")?;
+
+    client.run("TRUNCATE app.u")?;
+    importer.kill_after(&format!("{options} --rate 250"), 500)?;
     fs::remove_file(importer.home.path().join(STATE))?;
-    importer.succeed(options)?;
+    ensure_says(&importer.exit_with(1, options)?.stderr, "add --yes")?;
+    let again = format!("{options} --yes");
+    importer.succeed(&again)?;
     ensure_copied(&cluster, "u")?;
 
     client.run("UPDATE app.t SET n = n - 100 WHERE k = 7")?;
     assert_eq!(importer.differences(options)?, ["app.u: k = 7: the value of n differs"]);
-    ensure_says(&importer.succeed(options)?, "1 row had other values")?;
+    ensure_says(&importer.succeed(&again)?, "1 row had other values")?;
     ensure_copied(&cluster, "u")?;
     cluster.finish()
 }

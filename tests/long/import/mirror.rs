@@ -152,7 +152,7 @@ impl Sides {
         let options = format!("{} --table app.views", self.from);
         let totals = "SELECT count(*), sum(n) FROM app.views";
         for _ in 0..2 {
-            self.importer.succeed(&options)?;
+            self.importer.succeed(&format!("{options} --yes"))?;
             assert_eq!(self.target.rows(totals)?.shown()?, ["400 | 4000"]);
         }
         self.run(&format!("DELETE FROM app.views WHERE page = {{id: 30}}; {}", count(200)))?;

@@ -18,7 +18,7 @@ fn siblings_are_kept_only_by_a_siblings_table() -> Result<()> {
     let importer = Importer::new(cluster.addresses()[0])?;
     let (mut client, mut other) = (cluster.nodes()[0].client()?, cluster.nodes()[0].client()?);
     for _ in 0..2 {
-        importer.succeed("--table app.t --into app.u")?;
+        importer.succeed("--table app.t --into app.u --yes")?;
         for columns in ["*", "DISTINCT k, s"] {
             let [from, into] = ["t", "u"].map(|it| format!("SELECT {columns} FROM app.{it}"));
             assert_eq!(ensure_same((&mut client, &from), (&mut other, &into))?, 3);
@@ -158,7 +158,7 @@ fn a_row_lives_as_long_as_in_the_source() -> Result<()> {
     threads::each(cases(), |(mode, (name, more, _))| {
         let table = format!("{mode}_{name}");
         let options = format!("--table app.t --into app.{table} --state-file {table} {more}");
-        importer.succeed(&options)?;
+        importer.succeed(&format!("{options} --yes"))?;
         importer.succeed(&format!("{options} --verify")).map(drop)
     })?;
     for (step, seconds) in [1_000, 2_000].into_iter().enumerate() {

@@ -92,7 +92,7 @@ fn the_schema_and_the_roles_come_from_cassandra() -> Result<()> {
 
     let both = format!("{from} --keyspace legacy --keyspace shop");
     import(&cluster, &both, 1, &["the target has only east; use --rename-dc datacenter1=NAME"])?;
-    let both = format!("{both} --rename-dc datacenter1=east --guess-ttl");
+    let both = format!("{both} --rename-dc datacenter1=east --guess-ttl --drop-masks");
     let left_out = [
         "table legacy.custom is left out: column v has the unsupported type",
         "function legacy.plus(int, int) is left out",
@@ -108,6 +108,8 @@ fn the_schema_and_the_roles_come_from_cassandra() -> Result<()> {
         "shop.users (new table",
         "gc_grace_seconds = 60",
     ];
+    let refused = ["legacy.t is left out", "add --drop-masks", "cannot be imported: legacy.t"];
+    import(&cluster, &format!("{from} --table legacy.t --dry-run"), 1, &refused)?;
     import(&cluster, &format!("{both} --dry-run"), 1, &[&left_out[..], &planned].concat())?;
     let keyspaces = target.rows("SELECT keyspace_name FROM system_schema.keyspaces")?.shown()?;
     assert!(keyspaces.iter().all(|name| name.starts_with("system")), "{keyspaces:?}");
@@ -128,7 +130,7 @@ fn the_schema_and_the_roles_come_from_cassandra() -> Result<()> {
 
     source.run("CREATE ROLE clerk WITH LOGIN = true AND PASSWORD = 'clerk'")?;
     source.run("GRANT SELECT ON KEYSPACE legacy TO clerk")?;
-    let masked = format!("{} --table legacy.t --dry-run", login("clerk")?);
+    let masked = format!("{} --table legacy.t --drop-masks --dry-run", login("clerk")?);
     import(&cluster, &masked, 1, &["clerk would read masked values"])?;
     import(&cluster, &format!("{masked} --roles"), 1, &["needs a superuser of the source"])?;
     source.run("GRANT UNMASK ON KEYSPACE legacy TO clerk")?;

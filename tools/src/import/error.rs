@@ -55,6 +55,11 @@ pub(super) enum ImportError {
     #[error("cancelled; nothing was changed")]
     Cancelled,
     #[error(
+        "nothing was changed, because the import could undo newer writes in a table that already \
+         has rows; if the source's values should replace them, add --yes"
+    )]
+    Unconfirmed,
+    #[error(
         "--mirror cannot read the source at {level}, because it would delete the rows that a stale \
          replica lacks; use a quorum or ALL"
     )]

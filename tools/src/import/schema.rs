@@ -48,6 +48,9 @@ pub(super) struct SchemaArgs {
     /// Give a data center of the source another name in new keyspaces; can be repeated
     #[arg(long, value_name = "OLD=NEW", value_parser = renaming)]
     rename_dc: Vec<(String, String)>,
+    /// Import tables with masked columns. Every role with SELECT then sees the real values
+    #[arg(long)]
+    drop_masks: bool,
     /// Also import the roles, with their password hashes and grants
     #[arg(long)]
     pub(super) roles: bool,

@@ -81,6 +81,8 @@ impl<'a> Transfer<'a> {
         writer: &Writer<'_>,
         throttle: &Throttle,
     ) -> Result<Tally, ImportError> {
+        // After a kill, the checkpoint shows that the table's rows are this import's own.
+        self.store()?;
         let ranges = RefCell::new(throttle.ranges(self.checkpoint.borrow().rest));
         let progress = Progress::new(Some(u64::MAX));
         let workers =

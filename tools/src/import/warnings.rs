@@ -1,7 +1,6 @@
 //! What an import says about the rows: before it changes a table that has some, and after a pass.
 
 use std::io::{self, IsTerminal as _, Write as _};
-use std::time::Duration;
 
 use driver::ConflictMode;
 use shell::common::print::count_of_rows;
@@ -12,9 +11,6 @@ use super::error::ImportError;
 use super::layout::{Layout, Purpose};
 use super::say;
 use super::state::Tally;
-
-/// How long a user has to cancel an import that can undo newer writes.
-const COUNTDOWN_S: u32 = 10;
 
 /// Warns about a table that already has rows. Returns whether newer writes to it can be lost.
 pub(super) fn warn_of_rows(passes: &[Layout]) -> bool {
@@ -50,19 +46,11 @@ pub(super) fn warn_of_dual_writes(passes: &[Layout]) {
     }
 }
 
-/// Lets a user in a terminal cancel. Only a mirror waits for an answer, because unattended jobs can
-/// have a terminal too.
-pub(super) async fn confirm(is_mirror: bool) -> Result<(), ImportError> {
+/// Asks whether newer writes may be lost. Without a terminal only a mirror continues, because that
+/// option exists to replace the target's rows.
+pub(super) fn confirm(is_mirror: bool) -> Result<(), ImportError> {
     if !(io::stdin().is_terminal() && io::stderr().is_terminal()) {
-        return Ok(());
-    }
-    if !is_mirror {
-        write!(io::stderr(), "Press Ctrl-C to cancel; --yes skips this wait. Continuing in")?;
-        for seconds in (1..=COUNTDOWN_S).rev() {
-            write!(io::stderr(), " {seconds}")?;
-            tokio::time::sleep(Duration::from_secs(1)).await;
-        }
-        return Ok(writeln!(io::stderr())?);
+        return if is_mirror { Ok(()) } else { Err(ImportError::Unconfirmed) };
     }
     write!(io::stderr(), "Continue? [y/N] ")?;
     let mut reply = String::new();

@@ -325,6 +325,11 @@ impl<'a> Planner<'a> {
         if obstacle.is_some() || !pair.masks.contains_key(&name.table) {
             return Ok(obstacle);
         }
+        if !self.args.drop_masks {
+            let why = "Starling has no column masks, so every role with SELECT would see the real \
+                       values; to accept that, add --drop-masks";
+            return Ok(Some(why.to_owned()));
+        }
         if self.source.has_unknown_role().await? {
             let why = "a certificate's role may read masked values; log in with --from-user";
             return Ok(Some(why.to_owned()));
