@@ -82,7 +82,7 @@ async fn check(
     StoredMetadata(stored): StoredMetadata,
 ) -> Response {
     match state.restore.existing_targets(&stored, &selection) {
-        Ok(tables) => Json(with_occupied(&state, tables, u32::MAX).await).into_response(),
+        Ok(tables) => Json(with_occupied(&state, &stored, tables, u32::MAX).await).into_response(),
         Err(error) => refused(&error),
     }
 }
@@ -124,9 +124,8 @@ async fn begin(
                 tables.iter().map(|it| format!("{}.{} into {}", it.keyspace, it.name, it.into));
             let effect = format!("ready to restore {}", names.collect::<Vec<_>>().join(", "));
             note_event(&state, &RestoreTarget::subject(&tables), "restore started".to_owned());
-            let mut plan = with_occupied(&state, tables, first_new).await;
+            let mut plan = with_occupied(&state, &stored, tables, first_new).await;
             plan.warnings.extend(warnings);
-            plan.with_transactions.extend(stored.decision_groups.keyspaces().map(str::to_owned));
             (plan.grants_due, plan.roles_missing) = (grants_due, Some(roles_missing));
             (Extension(Effect(effect)), Json(plan)).into_response()
         }
@@ -138,6 +137,7 @@ async fn begin(
 /// a live node does not report.
 async fn with_occupied(
     state: &AdminState,
+    stored: &ClusterMetadata,
     tables: Vec<RestoreTarget>,
     first_new: u32,
 ) -> RestoreTargets {
@@ -162,6 +162,7 @@ async fn with_occupied(
         tables,
         warnings: silent.into_iter().map(warning).collect(),
         occupied: ids.filter(|id| silent.is_some() || is_reported(id)).collect(),
+        with_transactions: stored.decision_groups.keyspaces().map(str::to_owned).collect(),
         ..RestoreTargets::default()
     }
 }

@@ -11,6 +11,7 @@ use super::until::now;
 use super::{Operator, sorted};
 
 const SPLIT: &str = "a part of a transaction";
+const ACCEPT: &str = "--accept-split-transactions";
 
 /// Starts a cluster whose keyspace `app` has run a transaction, unlike the keyspace `plain`.
 fn start(name: &str, nodes: usize) -> Result<Cluster> {
@@ -30,7 +31,7 @@ fn start(name: &str, nodes: usize) -> Result<Cluster> {
 }
 
 #[test]
-fn snapshots_that_were_not_taken_together_need_accept_missing() -> Result<()> {
+fn snapshots_that_were_not_taken_together_need_consent() -> Result<()> {
     let cluster = start("restore-transactions-cut", 3)?;
     let operator = Operator::new()?;
     let said = operator.run(&cluster, "backup HOME/monday", 0)?;
@@ -43,18 +44,17 @@ fn snapshots_that_were_not_taken_together_need_accept_missing() -> Result<()> {
     fs::remove_dir_all(parts.next().context("the backup has no part")??.path())?;
     for backup in ["backup HOME/monday --resume", "backup HOME/alone --this-node"] {
         let said = operator.run(&cluster, backup, 0)?;
-        ensure!(said.contains(SPLIT) && said.contains("--accept-missing: app"), "{said}");
+        ensure!(said.contains(SPLIT) && said.contains(&format!("{ACCEPT}: app")), "{said}");
     }
     let restore = "restore monday --keyspace app --into resumed";
-    for refused in [restore, "restore monday --dry-run"] {
+    for refused in [restore, "restore monday --dry-run", "restore monday --accept-missing"] {
         let said = operator.run(&cluster, refused, 1)?;
-        ensure!(said.contains(SPLIT) && said.contains("--accept-missing"), "{said}");
+        ensure!(said.contains(SPLIT) && said.contains(ACCEPT), "{said}");
     }
     ensure!(sorted(&cluster, "SELECT k FROM resumed.accounts").is_err(), "a table was created");
     operator.run(&cluster, "restore monday --keyspace plain --into unaffected", 0)?;
-    for accepted in [restore, "restore alone --keyspace app --into single"] {
-        let said = operator.run(&cluster, &format!("{accepted} --accept-missing"), 0)?;
-        ensure!(said.contains(SPLIT), "{said}");
+    for accepted in [restore, "restore alone --keyspace app --into single --accept-missing"] {
+        operator.run(&cluster, &format!("{accepted} {ACCEPT}"), 0)?;
     }
     assert_eq!(sorted(&cluster, "SELECT cents FROM resumed.accounts")?, ["30"]);
     cluster.finish()
@@ -74,7 +74,7 @@ fn a_failed_node_leaves_no_snapshot_on_the_others() -> Result<()> {
 }
 
 #[test]
-fn a_restore_that_can_split_a_transaction_says_so() -> Result<()> {
+fn a_restore_that_can_split_a_transaction_is_refused_or_says_so() -> Result<()> {
     let cluster = start("restore-transactions-notes", 1)?;
     let operator = Operator::new()?;
     operator.run(&cluster, "backup HOME/monday", 0)?;
@@ -82,14 +82,21 @@ fn a_restore_that_can_split_a_transaction_says_so() -> Result<()> {
     operator.run(&cluster, "backup HOME/tuesday", 0)?;
     cluster.define(&["TRUNCATE app.transfers"])?;
     let until = format!("monday --changes tuesday --until {time} --into app.earlier");
-    for (source, cause) in [
-        ("monday --into app.copy", "a restore of only some tables"),
-        (until.as_str(), "--until"),
-        ("--dropped", "--dropped"),
-    ] {
-        let said = operator.run(&cluster, &format!("restore {source} --table app.transfers"), 0)?;
-        ensure!(said.contains(&format!("{cause} can return {SPLIT}")), "{said}");
+    let transfers = |table: &str| sorted(&cluster, &format!("SELECT k FROM app.{table}"));
+    for (source, table) in [(until.as_str(), "earlier"), ("--dropped --into app.undone", "undone")]
+    {
+        let restore = format!("restore {source} --table app.transfers");
+        let said = operator.run(&cluster, &restore, 1)?;
+        ensure!(said.contains(SPLIT) && said.contains(ACCEPT), "{said}");
+        ensure!(transfers(table).is_err(), "app.{table} was created");
+        let said = operator.run(&cluster, &format!("{restore} {ACCEPT}"), 0)?;
+        ensure!(!said.contains(SPLIT), "{said}");
+        assert_eq!(transfers(table)?, ["2"]);
     }
+    let said = operator.run(&cluster, "restore monday --table app.transfers --into app.copy", 0)?;
+    ensure!(said.contains(&format!("only some tables can return {SPLIT}")), "{said}");
+    cluster.define(&["INSERT INTO plain.other (k) VALUES (1)", "TRUNCATE plain.other"])?;
+    operator.run(&cluster, "restore --dropped --table plain.other", 0)?;
     let said = operator.run(&cluster, "restore monday --table plain.t --into plain.copy", 0)?;
     ensure!(!said.contains(SPLIT), "{said}");
     cluster.finish()

@@ -62,7 +62,7 @@ fn roles_are_restored_from_an_archive_on_request() -> Result<()> {
 }
 
 #[test]
-fn grants_return_with_a_dropped_table_or_keyspace() -> Result<()> {
+fn grants_on_a_dropped_table_or_keyspace_return_on_request() -> Result<()> {
     let builder = Cluster::builder("grants-return").nodes(1).secured().listed(REFUSALS);
     let cluster = builder.start_app(CLUSTER)?;
     let (user, node) = (User::of(&cluster)?, cluster.addresses()[0]);
@@ -84,14 +84,21 @@ fn grants_return_with_a_dropped_table_or_keyspace() -> Result<()> {
         Ok(printed.map(str::to_owned).collect())
     };
 
+    admin.run("REVOKE SELECT ON app.t FROM readers")?;
     admin.run("DROP TABLE app.t")?;
     assert_eq!(restore("--table app.t --into app.copy")?, [""; 0]);
-    assert_eq!(restore("--table app.t")?, ["GRANT SELECT ON TABLE app.t TO readers;"]);
+    let plain = "starling restore all.tar --host $NODE --secret-file $SECRET --table app.t";
+    let outcome = user.outcome(plain)?;
+    ensure!(outcome.status.success() && outcome.stderr.contains("--only-grants"), "{outcome:?}");
+    assert_eq!(Client::log_in(node, "ann", "of ann")?.refusal("SELECT k FROM app.t")?.code, 0x2100);
+    let only_grants = "--table app.t --only-grants";
+    assert_eq!(restore(only_grants)?, ["GRANT SELECT ON TABLE app.t TO readers;"]);
+    assert_eq!(restore(only_grants)?, [""; 0]);
     assert_eq!(Client::log_in(node, "ann", "of ann")?.rows("SELECT k FROM app.t")?.shown()?, ["7"]);
     ensure!(cluster.nodes()[0].log()?.contains("done: GRANT SELECT ON TABLE app.t TO readers"));
 
     admin.run("DROP KEYSPACE app")?;
-    assert_eq!(restore("")?.len(), 2);
+    assert_eq!(restore("--roles")?.len(), 2);
     assert_eq!(grants()?, before);
 
     // A new role with an old name may be somebody else, so its grant is only printed.
@@ -99,6 +106,7 @@ fn grants_return_with_a_dropped_table_or_keyspace() -> Result<()> {
     admin.run("DROP ROLE 'Night \"shift\"; --'")?;
     admin.run("CREATE ROLE 'Night \"shift\"; --'")?;
     let printed = restore("")?;
+    restore("--only-grants")?;
     ensure!(!grants()?.concat().contains("Night"));
     admin.run(&printed[0])?;
     assert_eq!(grants()?, before);
@@ -117,7 +125,8 @@ fn an_anonymous_restore_returns_no_grant() -> Result<()> {
     shell(&CLUSTER[3..5].join("; "))?;
     user.run("starling backup - --host $NODE > all.tar")?;
     shell("DROP TABLE app.t")?;
-    let restore = "starling restore all.tar --host $NODE";
+    user.run("starling restore all.tar --host $NODE")?;
+    let restore = "starling restore all.tar --host $NODE --only-grants";
     user.refused(restore, 1, "the rows are restored, but not all grants")?;
     ensure!(!shell("LIST ALL PERMISSIONS OF readers")?.contains("app.t"));
     user.run(&format!("{restore} --secret-file $SECRET"))?;

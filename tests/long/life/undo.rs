@@ -19,6 +19,9 @@ use super::tables::{Table, tick};
 /// The time of `--until` is this far from the writes before and after it.
 const MARGIN: Duration = Duration::from_millis(200);
 
+/// The bank runs transactions in the clients' keyspace, so each undo there needs this option.
+const ACCEPT_SPLIT: &str = "--accept-split-transactions";
+
 /// When a member is down.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Outage {
@@ -101,6 +104,7 @@ impl Undo<'_> {
         let until = format_time(until_us)?;
         let name = format!("app.{}", table.name);
         let mut options = vec!["--until", &until, "--table", &name, "--into", "app.undone"];
+        options.push(ACCEPT_SPLIT);
         if !has_object_store {
             options.extend(["--changes", later.name()]);
         }
@@ -129,7 +133,7 @@ impl Undo<'_> {
         let directory = place::scratch("life-dropped")?;
         let dropped = format!("--dropped={number}");
         let work = format!("--work-dir={}", directory.path().display());
-        let mut words = [&["restore", &dropped, &work], options].concat();
+        let mut words = [&["restore", &dropped, &work, ACCEPT_SPLIT], options].concat();
         self.stop_victim(Outage::DuringRestore)?;
         if self.outage == Outage::DuringRestore {
             let refusal = command(self.node, &words).err().context("no member was missed")?;

@@ -8,7 +8,7 @@
 //! tables    the node creates missing tables and rejects incompatible ones
 //! roles     with --roles, the node creates the missing roles
 //! rows      sent in chunks; a progress file records the position
-//! grants    the node returns the grants that ended with a dropped table or keyspace
+//! grants    with --dropped or --roles, the node returns the grants that ended with a DROP
 //! ```
 //!
 //! Merging rows is idempotent. A chunk whose response was lost is therefore resent, and an
@@ -93,12 +93,21 @@ pub struct RestoreArgs {
     #[arg(long)]
     merge: bool,
     /// Also restore the roles that the cluster lacks, with their passwords, grants and identities.
+    /// The grants on dropped tables return too, as with --only-grants.
     #[arg(long)]
     roles: bool,
+    /// Restore no rows, but return the grants on tables that were dropped and have been restored.
+    /// That includes grants that were revoked after the backup.
+    #[arg(long, conflicts_with_all = ["roles", "dry_run"])]
+    only_grants: bool,
     /// Continue even if the parts, change logs or dropped rows of some nodes are missing or
     /// damaged. Writes that only those nodes had will not be restored.
     #[arg(long)]
     accept_missing: bool,
+    /// Continue even if the result can hold a part of a transaction. A keyspace that has run
+    /// transactions needs this for --dropped, --until, and snapshots that were not taken together.
+    #[arg(long)]
+    accept_split_transactions: bool,
     /// Only verify the backup and list its contents.
     #[arg(long)]
     dry_run: bool,
@@ -132,6 +141,13 @@ enum RestoreError {
          --into, or first run ALTER TABLE {table} WITH conditional_only = false"
     )]
     ConditionalOnly { table: String },
+    #[error(
+        "no row was restored, because {cause}, so the result can hold a part of a transaction, \
+         such as a debit without its credit. That happens only if transactions were running \
+         {when} in these keyspaces: {keyspaces}. To continue, add --accept-split-transactions. \
+         Afterwards, check that the rows written around that time agree with each other"
+    )]
+    SplitTransactions { cause: &'static str, when: &'static str, keyspaces: String },
     #[error(
         "the rows are restored, but not all grants: {0}. Run the same command again as a superuser \
          to finish the restore"

@@ -123,6 +123,10 @@ impl StoredRows for DroppedRows {
         blake3::hash(json!(epochs).to_string().as_bytes()).to_string()
     }
 
+    fn has_final_grants(&self) -> bool {
+        self.statement.tables.iter().all(|table| !table.is_truncated && !table.has_ended_again)
+    }
+
     fn taken_us(&self) -> i64 {
         self.statement.dropped_us
     }

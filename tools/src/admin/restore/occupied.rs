@@ -16,7 +16,8 @@ use super::selection::Selection;
 use super::{RestoreArgs, RestoreError, StoredRows};
 
 impl RestoreArgs {
-    /// Refuses occupied targets before the backup is verified, and before any table is created.
+    /// Refuses occupied targets and split transactions before the backup is verified, and before
+    /// any table is created.
     pub(super) fn check_targets(
         &self,
         backup: &dyn StoredRows,
@@ -26,11 +27,13 @@ impl RestoreArgs {
         let (path, query) = ("/api/restore/tables/check", selection.query());
         let answer = match Answer::post_bytes(&self.admin, path, &query, &[], &backup.metadata()) {
             // The targets are checked again before any row is sent.
+            // A node without this route has no transactions.
             Err(AdminError::Refused { message, .. }) if message.starts_with("404") => return Ok(()),
             answer => answer?,
         };
         let (targets, _): (RestoreTargets, _) = answer.read_as()?;
-        self.refuse_occupied(&targets, noted).inspect_err(|_| warn(&targets.warnings))
+        self.refuse_occupied(&targets, noted).inspect_err(|_| warn(&targets.warnings))?;
+        self.check_instant(backup, selection, &targets)
     }
 
     /// Fails if values could conflict, unless the user has accepted that. `noted` is an unfinished

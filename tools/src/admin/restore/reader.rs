@@ -74,6 +74,12 @@ pub trait StoredRows {
         false
     }
 
+    /// Whether its grants are those that the tables had when they were dropped. Otherwise some may
+    /// have been revoked before.
+    fn has_final_grants(&self) -> bool {
+        false
+    }
+
     /// When it was taken, in microseconds since the Unix epoch.
     fn taken_us(&self) -> i64;
 

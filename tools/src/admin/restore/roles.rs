@@ -8,6 +8,9 @@ use super::super::warn;
 use super::selection::Selection;
 use super::{RestoreArgs, RestoreError, StoredRows};
 
+/// The most grants that a cluster can have.
+pub(super) const GRANTS_MAX: usize = 10_000;
+
 impl RestoreArgs {
     /// Reads the roles if they are to be restored, and checks that the cluster can have roles.
     /// Returns the argument of [`Self::send_roles`].
@@ -45,6 +48,26 @@ impl RestoreArgs {
         }
     }
 
+    /// Returns the `count` grants that are due, unless that could undo a REVOKE without consent.
+    pub(super) fn finish_grants(
+        &self,
+        backup: &dyn StoredRows,
+        selection: &Selection,
+        count: usize,
+    ) -> Result<(), RestoreError> {
+        if self.roles || backup.has_final_grants() {
+            return self.return_grants(backup, selection, count);
+        }
+        if count > 0 {
+            warn(&[format!(
+                "the restored tables lack {count} of their earlier grants, which may have been \
+                 revoked before the DROP. To return them all, run the same command with \
+                 --only-grants"
+            )]);
+        }
+        Ok(())
+    }
+
     /// Has the node return up to `count` grants that a DROP has ended, and prints each.
     pub(super) fn return_grants(
         &self,
@@ -58,7 +81,12 @@ impl RestoreArgs {
                 Answer::post_bytes(&self.admin, "/api/restore/roles/grant", &query, &[], &metadata);
             let (ReturnedGrant { statement }, _) =
                 answer.map_err(RestoreError::Grants)?.read_as()?;
-            let Some(statement) = statement else { break };
+            let Some(statement) = statement else {
+                if number == 0 {
+                    note("no grant is missing on a table that was dropped and restored");
+                }
+                break;
+            };
             if number == 0 {
                 note("these grants have returned. REVOKE any that should no longer apply:");
             }
