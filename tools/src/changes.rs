@@ -1,7 +1,7 @@
 //! `starling changes`: writes the change stream of a table as JSON Lines.
 //!
 //! Invariant: a position is stored only after the output has committed all lines before it. So a
-//! kill repeats events and loses none. A pipe cannot commit, and gets a warning.
+//! kill repeats events and loses none. A pipe cannot commit, so it gets no position file.
 
 mod destination;
 mod expiry;
@@ -38,7 +38,7 @@ const STORE_IDLE_EVERY: Duration = Duration::from_secs(10);
 const DAMAGED: u8 = 65;
 /// The exit status if another command uses the position file.
 const IN_USE: u8 = 75;
-/// The exit status if the cluster refuses the position.
+/// The exit status if the stream cannot continue at the position.
 const REFUSED: u8 = 76;
 /// The exit status if the position file does not belong to the output.
 const OTHER_OUTPUT: u8 = 78;
@@ -72,6 +72,10 @@ pub struct ChangesArgs {
     /// Write the current state of each changed row, in Debezium's envelope.
     #[arg(long)]
     debezium: bool,
+    /// With --debezium, continue after a range or partition delete in an LWW table. Its line has
+    /// only the partition key, so a sink that deletes by primary key keeps the deleted rows.
+    #[arg(long, requires = "debezium")]
+    accept_range_deletes: bool,
     /// Begin each line with its primary key and a tab, for Kafka.
     #[arg(long)]
     keyed: bool,
@@ -115,6 +119,20 @@ enum ChangesError {
     Gap { output: String },
     #[error("--output and --position-file name the same file")]
     SameFile,
+    #[error(
+        "standard output is a pipe or a socket, which cannot acknowledge lines, so --position-file \
+         would skip those that its reader loses: use --output FILE or --exec COMMAND, with \
+         --new-output the first time if the position file exists"
+    )]
+    Pipe,
+    #[error(
+        "stopped before a range or partition delete, whose line would have only the partition key \
+         {key}, so a sink that deletes by primary key would keep the deleted rows. Empty the sink \
+         and take a new snapshot. Or add --accept-range-deletes, if the sink deletes by partition \
+         key or you remove those rows yourself. To avoid this, delete rows by primary key, or use \
+         a merge table"
+    )]
+    RangeDelete { key: String },
     #[error("cannot write the lines: {0}")]
     Output(io::Error),
     #[error(transparent)]
@@ -156,6 +174,10 @@ pub fn changes(args: &ChangesArgs) -> Exit {
 }
 
 async fn run(args: &ChangesArgs) -> Result<(), ChangesError> {
+    let is_stdout = args.output.is_none() && args.exec.is_none();
+    if args.position_file.is_some() && is_stdout && StandardOutput::is_pipe()? {
+        return Err(ChangesError::Pipe);
+    }
     let (file, stored) = args.position_file.as_deref().map(PositionFile::open).transpose()?.unzip();
     let (position, progress) = stored.flatten().unzip();
     if file.is_some() && position.is_none() {
@@ -253,7 +275,7 @@ impl ChangesArgs {
             (_, Some(command), Some(file)) => {
                 Box::new(CommandOutput::open(command, &resolve(file), running.clone())?)
             }
-            (.., file) => Box::new(StandardOutput::open(file.is_some())?),
+            _ => Box::new(StandardOutput::open()?),
         })
     }
 
@@ -275,8 +297,11 @@ impl Writer {
     ) -> Result<(), ChangesError> {
         let TableName { keyspace, name, .. } = &args.table;
         let format = LineFormat::new(keyspace, name, args.keyed);
-        let mut debezium =
-            DebeziumFormat::new([&session.cluster_name(), keyspace, name], args.keyed);
+        let mut debezium = DebeziumFormat::new(
+            [&session.cluster_name(), keyspace, name],
+            args.keyed,
+            args.accept_range_deletes,
+        );
         if args.snapshot && self.progress.snapshot == Snapshot::None {
             self.progress.snapshot = Snapshot::Begun;
         }
@@ -291,7 +316,7 @@ impl Writer {
             let mut rows = args.changes(session, None).dynamic_snapshot();
             while let Some(row) = rows.try_next().await? {
                 self.write(&if args.debezium {
-                    debezium.line(&row, &[])
+                    debezium.line(&row, &[])?
                 } else {
                     format.snapshot(&row)
                 })?;
@@ -308,18 +333,18 @@ impl Writer {
             let states = changes.dynamic_latest_with_events();
             self.follow(states, |(state, events)| debezium.line(state, events)).await
         } else {
-            self.follow(changes.dynamic_events(), |event| format.event(event)).await
+            self.follow(changes.dynamic_events(), |event| Ok(format.event(event))).await
         }
     }
 
     async fn follow<E: Send + 'static>(
         &mut self,
         mut changes: RowStream<'_, Change<E>>,
-        mut lines: impl FnMut(&E) -> String,
+        mut lines: impl FnMut(&E) -> Result<String, ChangesError>,
     ) -> Result<(), ChangesError> {
         while let Some(change) = changes.try_next().await? {
             match change {
-                Change::Event(event) => self.write(&lines(&event))?,
+                Change::Event(event) => self.write(&lines(&event)?)?,
                 Change::Position(position) => {
                     self.output.flush().map_err(ChangesError::Output)?;
                     self.unstored = Some(position);
@@ -367,9 +392,11 @@ impl ChangesError {
     fn exit(&self) -> Exit {
         match self {
             Self::Connect(error) => error.exit(),
-            Self::Table(TableError::Name { .. }) | Self::SameFile => Exit::Usage,
+            Self::Table(TableError::Name { .. }) | Self::SameFile | Self::Pipe => Exit::Usage,
             Self::OtherOutput { .. } | Self::Gap { .. } => Exit::Status(OTHER_OUTPUT),
-            Self::Table(TableError::Position { .. }) => Exit::Status(REFUSED),
+            Self::Table(TableError::Position { .. }) | Self::RangeDelete { .. } => {
+                Exit::Status(REFUSED)
+            }
             Self::Table(TableError::Read { source: ExecuteError::NotConnected { .. }, .. }) => {
                 Exit::Unreachable
             }

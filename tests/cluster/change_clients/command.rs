@@ -96,10 +96,13 @@ impl User {
         };
         let files = || self.sh("ls; cat carts.position carts.jsonl");
         let before = files()?;
-        for output in ["", "--output other", "--exec cat", "--output carts.jsonl --debezium"] {
+        for output in
+            ["> /dev/null", "--output other", "--exec cat", "--output carts.jsonl --debezium"]
+        {
             check(&format!("shop.carts {output}"), 78, "belongs to --output carts.jsonl")?;
         }
         check("shop.carts --output carts.position", 2, "the same file")?;
+        check("shop.carts --new-output", 2, "cannot acknowledge lines")?;
         check("shop.carts --exec ''", 2, "the command is empty")?;
         check("shop.t --output other --new-output", 76, "another table")?;
         let foreign = format!("shop.carts --output carts.jsonl --host {}", other.addresses()[0]);
@@ -112,7 +115,7 @@ impl User {
         check("shop.carts --output carts.jsonl --new-output", 0, "are not repeated")?;
         self.sh("rm carts.jsonl")?;
         check("shop.carts --output ./carts.jsonl", 0, "no longer has")?;
-        check("shop.carts --new-output", 0, "a pipe cannot acknowledge")?;
+        check("shop.carts --new-output > /dev/null", 0, "are not repeated")?;
         self.sh("printf cut > other")?;
         check("shop.carts >> other", 0, "not repeated for standard output into other")?;
         assert_eq!(self.sh("cat other")?, "cut\n");
@@ -185,7 +188,7 @@ impl User {
     }
 
     fn read_debezium(&mut self) -> Result<()> {
-        let mut command = self.start("--debezium")?;
+        let mut command = self.start("--debezium --accept-range-deletes")?;
         self.client.run("DELETE FROM shop.t WHERE p = 1 AND c > 0")?;
         assert_eq!(command.next()?["before"], json!({"p": 1}));
         assert_eq!(command.next()?["after"], json!({"p": 1, "c": 0, "v": "new"}));
@@ -270,6 +273,8 @@ impl User {
     fn command(&self, table: &str, options: &str) -> Result<Command> {
         let mut command = Command::new(place::binary()?);
         command.args(["changes", table, "--host", &self.host]).args(options.split_whitespace());
+        // The output is often a pipe, and the format changes between runs.
+        command.args(["--exec=cat", "--new-output"]);
         command.arg("--position-file").arg(self.position_file());
         Ok(command)
     }

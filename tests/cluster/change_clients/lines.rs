@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context as _, Result, ensure};
-use harness::commands::succeed_on;
+use harness::commands::{run_on, succeed_on};
 use harness::{Cluster, place, wait};
 use serde_json::{Value, json};
 
@@ -16,6 +16,7 @@ fn the_lines_have_all_that_a_consumer_needs() -> Result<()> {
     let cluster = builder.start_app(&[r#"CREATE TYPE app.pair ("A" varint, b inet)"#])?;
     check_spelling(&cluster)?;
     check_long_page(&cluster)?;
+    check_range_delete(&cluster)?;
     for mode in MODES {
         check_times(&cluster, mode).context(mode)?;
         check_expiry_warnings(&cluster, mode).context(mode)?;
@@ -120,14 +121,35 @@ fn check_debezium(cluster: &Cluster, mode: &str) -> Result<()> {
     ensure!(lines.iter().all(|line| line["op"] == "u" && line["before"] == key), "{lines:?}");
 
     if mode == "lww" {
-        let (lines, warnings) = run("DELETE FROM app.t USING TIMESTAMP 7000 WHERE p = 0x00")?;
-        ensure!(warnings.contains(r#"only the partition key {"p":"AA=="}"#), "{warnings}");
+        let delete = "DELETE FROM app.t USING TIMESTAMP 7000 WHERE p = 0x00";
+        let (lines, _) = lines_of(cluster, &["--debezium", "--accept-range-deletes"], &[delete])?;
+        assert_eq!(lines[0]["before"], json!({"p": "AA=="}));
         assert_eq!(lines[0]["source"]["ts_ms"], 7);
     } else {
         let (lines, warnings) = run("DELETE FROM app.t WHERE p = 0xcafe01")?;
         assert_eq!((lines.len(), &lines[0]["op"], &lines[0]["before"]), (1, &json!("d"), &key));
         assert_eq!(warnings, "");
     }
+    Ok(())
+}
+
+/// The position stays before a range delete until the user accepts its line.
+fn check_range_delete(cluster: &Cluster) -> Result<()> {
+    create(cluster, "lww", "p int, c int, PRIMARY KEY (p, c)")?;
+    let home = place::scratch("change-range-delete")?;
+    let file = format!("--position-file={}/position", home.path().display());
+    let mut words = vec!["changes", "app.t", &file, "--until-idle", "--debezium"];
+    let node = cluster.addresses()[0];
+    succeed_on(node, &words)?;
+    cluster.nodes()[0].client()?.run("DELETE FROM app.t WHERE p = 1 AND c > 0")?;
+    for _ in 0..2 {
+        let stopped = run_on(node, &words)?;
+        ensure!(stopped.status.code() == Some(76) && stopped.stdout.is_empty(), "{stopped:?}");
+        ensure!(stopped.stderr.contains(r#"only the partition key {"p":1}"#), "{stopped:?}");
+    }
+    words.push("--accept-range-deletes");
+    let accepted = succeed_on(node, &words)?.stdout;
+    ensure!(accepted.contains(r#"{"before":{"p":1},"after":null"#), "{accepted}");
     Ok(())
 }
 

@@ -10,16 +10,17 @@ use shell::common::print::harmless_json;
 use shell::common::screen::warn;
 use types::{Duration, Value};
 
+use super::super::ChangesError;
 use super::timestamp;
 
-/// Formats the states of rows for a sink that upserts by primary key, and warns about the changes
+/// Formats the states of rows for a sink that upserts by primary key, and reports the changes
 /// that such a sink cannot follow.
 #[derive(Debug)]
 pub(in crate::changes) struct DebeziumFormat {
     /// The constant fields of `source`.
     source: String,
     is_keyed: bool,
-    range_deletes: u64,
+    accepts_range_deletes: bool,
     has_seen_ttl: bool,
 }
 
@@ -32,23 +33,32 @@ struct EventTimes {
 
 impl DebeziumFormat {
     /// Takes the names of the cluster, the keyspace and the table.
-    pub(in crate::changes) fn new(names: [&str; 3], is_keyed: bool) -> Self {
+    pub(in crate::changes) fn new(
+        names: [&str; 3],
+        is_keyed: bool,
+        accepts_range_deletes: bool,
+    ) -> Self {
         let [cluster, keyspace, name] = names.map(Json::from);
         let source = format!(
             r#""connector":"starling","name":{cluster},"keyspace":{keyspace},"table":{name}"#
         );
-        Self { source, is_keyed, range_deletes: 0, has_seen_ttl: false }
+        Self { source, is_keyed, accepts_range_deletes, has_seen_ttl: false }
     }
 
     /// Formats the state after events, or in the snapshot. Of siblings it takes the newest.
-    pub(in crate::changes) fn line(&mut self, state: &Latest<Row>, events: &[Event]) -> String {
+    pub(in crate::changes) fn line(
+        &mut self,
+        state: &Latest<Row>,
+        events: &[Event],
+    ) -> Result<String, ChangesError> {
         let (key, versions) = match state {
             Latest::Row { key, versions } => (object(key), &versions[..]),
+            Latest::Partition { key } if self.accepts_range_deletes => (object(key), &[][..]),
             Latest::Partition { key } => {
-                self.warn_of_range_delete(key);
-                (object(key), &[][..])
+                let key = harmless_json(&object(key)).into_owned();
+                return Err(ChangesError::RangeDelete { key });
             }
-            _ => return String::new(),
+            _ => return Ok(String::new()),
         };
         let times = |event: &Event| -> Option<EventTimes> {
             serde_json::from_str(event.details.as_ref()?).ok()
@@ -68,23 +78,11 @@ impl DebeziumFormat {
         let written_ms = timestamp.map_or(now_ms, |us| us.div_euclid(1_000));
         let prefix = if self.is_keyed { format!("{key}\t") } else { String::new() };
         let (source, siblings) = (&self.source, versions.len());
-        format!(
+        Ok(format!(
             "{prefix}{{\"before\":{before},\"after\":{after},\"source\":{{{source},\
              \"ts_ms\":{written_ms},\"snapshot\":\"{is_snapshot}\",\"sibling_count\":{siblings}}},\
              \"op\":\"{op}\",\"ts_ms\":{now_ms}}}\n"
-        )
-    }
-
-    fn warn_of_range_delete(&mut self, key: &Row) {
-        self.range_deletes += 1;
-        if self.range_deletes.is_power_of_two() {
-            warn(&format!(
-                "a range delete has only the partition key {}: a sink that deletes by primary key \
-                 keeps the deleted rows ({} so far)",
-                harmless_json(&object(key)),
-                self.range_deletes
-            ));
-        }
+        ))
     }
 }
 

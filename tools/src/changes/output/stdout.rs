@@ -24,21 +24,20 @@ pub(in crate::changes) struct StandardOutput {
 }
 
 impl StandardOutput {
+    /// Whether standard output is a pipe or a socket, whose reader cannot acknowledge lines.
+    pub(in crate::changes) fn is_pipe() -> io::Result<bool> {
+        let kind = File::from(io::stdout().as_fd().try_clone_to_owned()?).metadata()?.file_type();
+        Ok(kind.is_fifo() || kind.is_socket())
+    }
+
     /// If a file ends inside a line, ends that line, so that the next one stays readable.
-    pub(in crate::changes) fn open(has_position_file: bool) -> io::Result<Self> {
+    pub(in crate::changes) fn open() -> io::Result<Self> {
         let mut file = File::from(io::stdout().as_fd().try_clone_to_owned()?);
         let metadata = file.metadata()?;
         let is_regular = metadata.is_file();
         if is_regular && last_byte(metadata.len()).is_some_and(|byte| byte != b'\n') {
             warn("the output file ends with an incomplete line, which readers must skip");
             file.write_all(b"\n")?;
-        }
-        if has_position_file && (metadata.file_type().is_fifo() || metadata.file_type().is_socket())
-        {
-            warn(
-                "a pipe cannot acknowledge lines, so those in its reader's buffers are lost if the \
-                 reader is interrupted; use --output or --exec",
-            );
         }
         let is_terminal = file.is_terminal();
         Ok(Self { file, is_regular, is_terminal, buffer: Vec::new() })
