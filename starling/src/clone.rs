@@ -96,21 +96,14 @@ fn apply(data_dir: &Path, path: &Path) -> Result<String> {
     let plan = ClonePlan::decode(&bytes)
         .with_context(|| format!("{} is damaged, or is not a plan", path.display()))?;
     let shown = data_dir.display();
-    let node = clone::apply(data_dir, &plan).with_context(|| format!("cannot clone {shown}"))?;
-    if !node.tables_apart.is_empty() {
-        eprintln!(
-            "warning: this copy and that of the plan were made so far apart that deleted rows can \
-             return in the clone's tables {}",
-            node.tables_apart.join(", ")
-        );
-    }
+    let address = clone::apply(data_dir, &plan).with_context(|| format!("cannot clone {shown}"))?;
     let metadata = plan.metadata()?;
     let seeds = metadata.members.iter().filter(|it| metadata.acceptors.now().contains(it.store));
     let mut seeds: Vec<_> = seeds.map(|seed| seed.internode.to_string()).collect();
     seeds.sort();
     Ok(format!(
-        "{shown} belongs to cluster {}. Start it at {} with cluster.seeds = {seeds:?}.",
-        metadata.cluster_id, node.address
+        "{shown} belongs to cluster {}. Start it at {address} with cluster.seeds = {seeds:?}.",
+        metadata.cluster_id
     ))
 }
 

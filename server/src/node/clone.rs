@@ -39,15 +39,6 @@ use crate::store::stopped::{StoppedStore, start_counter_in};
 /// The file with the [`CloneMark`]. It is outside the rows, so that it outlasts their loss.
 const MARK: &str = "clone";
 
-/// A copy that is now a node of the clone.
-#[derive(Debug)]
-pub struct ClonedNode {
-    /// Its internode address.
-    pub address: SocketAddr,
-    /// The tables that may have been purged between this copy and that of the plan.
-    pub tables_apart: Vec<String>,
-}
-
 /// What a directory remembers of its source, as JSON.
 #[derive(Serialize, Deserialize)]
 struct CloneMark {
@@ -83,12 +74,12 @@ pub fn plan(
     ClonePlan::new(value, store.time_us()?, nodes, seeds)
 }
 
-/// Makes the copy in `path` a node of the clone. A repeated call finishes an interrupted one, and
-/// otherwise changes nothing.
+/// Makes the copy in `path` a node of the clone, and returns its internode address. A repeated call
+/// finishes an interrupted one, and otherwise changes nothing.
 ///
 /// # Errors
 /// The copy cannot be opened or written, or does not fit the plan.
-pub fn apply(path: &Path, plan: &ClonePlan) -> Result<ClonedNode> {
+pub fn apply(path: &Path, plan: &ClonePlan) -> Result<SocketAddr> {
     let store = StoppedStore::open(path)?;
     let own = metadata(&store)?;
     let first = plan.metadata()?;
@@ -97,13 +88,13 @@ pub fn apply(path: &Path, plan: &ClonePlan) -> Result<ClonedNode> {
     let start_counter = store.start_counter();
     let unstarted = earlier.as_ref().filter(|mark| mark.start_counter == start_counter);
     if own.cluster_id == first.cluster_id && unstarted.is_none() {
-        return Ok(ClonedNode { address: member.internode, tables_apart: Vec::new() });
+        return Ok(member.internode);
     }
     let origin = match unstarted {
         Some(mark) if own.cluster_id != plan.origin.cluster_id => mark.origin,
         _ => CopyOrigin::of(&own, store.time_us()?),
     };
-    let tables_apart = plan.check(origin)?;
+    plan.check(origin)?;
     let mut source_addresses = plan.source_addresses.clone();
     source_addresses.extend(earlier.into_iter().flat_map(|mark| mark.source_addresses));
     let mut mark = CloneMark { origin, source_addresses, start_counter, is_complete: false };
@@ -111,7 +102,7 @@ pub fn apply(path: &Path, plan: &ClonePlan) -> Result<ClonedNode> {
     store.renew(member.store, register::reset(&store.engine, &first)?)?;
     mark.is_complete = true;
     store.directory.replace(MARK, &serde_json::to_vec(&mark)?)?;
-    Ok(ClonedNode { address: member.internode, tables_apart })
+    Ok(member.internode)
 }
 
 /// Refuses the start of a clone that is unfinished, or that still has its source's seeds.

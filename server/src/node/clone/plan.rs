@@ -89,9 +89,9 @@ impl ClonePlan {
         Ok(ClusterMetadata::decode(&self.metadata)?)
     }
 
-    /// Checks that the plan's metadata describes all rows of a copy. Returns the tables that may
-    /// have been purged between the two copies.
-    pub(super) fn check(&self, copy: CopyOrigin) -> Result<Vec<String>> {
+    /// Checks that the plan's metadata describes all rows of a copy, and that no table can have
+    /// been purged between the two copies.
+    pub(super) fn check(&self, copy: CopyOrigin) -> Result<()> {
         let planned = self.origin;
         let value = self.metadata()?;
         ensure!(copy.cluster_id == planned.cluster_id, "the plan is for another cluster's copies");
@@ -113,7 +113,15 @@ impl ClonePlan {
         let limit = Config::default().gc.age / 2;
         let tables = value.schema.keyspaces.values().flat_map(|keyspace| keyspace.tables.values());
         let apart = tables.filter(|it| value.waits.of(it.id).is_stale(first_us, last_us, limit));
-        Ok(apart.map(schema::Table::full_name).collect())
+        let apart: Vec<_> = apart.map(schema::Table::full_name).collect();
+        ensure!(
+            apart.is_empty(),
+            "this copy and that of the plan were made so far apart (over half of gc.age, or of a \
+             table's gc_grace_seconds) that deleted rows could return in {}: copy all nodes again, \
+             closer together, or restore a backup",
+            apart.join(", ")
+        );
+        Ok(())
     }
 }
 
@@ -209,12 +217,12 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_from_before_a_move_is_refused_and_one_of_another_week_is_reported() {
+    fn a_copy_from_before_a_move_or_of_another_week_is_refused() {
         let mut value = after(formed(), &[create_keyspace("app", 3), create_table(false)]);
         let older = CopyOrigin::of(&formed(), 0);
-        assert!(plan(&value).check(older).unwrap().is_empty());
+        plan(&value).check(older).unwrap();
         let late = CopyOrigin { time_us: 7 * 86_400_000_000, ..older };
-        assert_eq!(plan(&value).check(late).unwrap(), ["app.t"]);
+        assert!(plan(&value).check(late).unwrap_err().to_string().contains("return in app.t:"));
         value.partition_states[0].since = value.epoch;
         assert!(plan(&value).check(older).unwrap_err().to_string().contains("moved"));
     }
