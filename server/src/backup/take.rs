@@ -37,7 +37,7 @@ const FINISH_MAX: Duration = Duration::from_secs(30);
 /// The timeout for the steps that do not use the disk.
 const STEP_MAX: Duration = Duration::from_secs(10);
 
-/// How often the cut of a backup with transactions is tried, if it takes longer than its pause.
+/// How often the cut is tried, if it takes longer than its pause.
 const CUTS_MAX: u32 = 3;
 
 /// The dependencies of [`Backups`].
@@ -224,16 +224,16 @@ impl Backups {
         // it can be backed up while the others are down.
         let is_alone = lacks_members && members.len() == 1;
         let keyspaces = if is_alone { BTreeSet::new() } else { with_transactions(snapshot) };
-        let (begin, begin_max, cuts_max) = if keyspaces.is_empty() {
-            (Step::Begin(backup), STEP_MAX, 1)
+        let (begin, begin_max) = if keyspaces.is_empty() {
+            (Step::Begin(backup), STEP_MAX)
         } else {
             let begin = Step::BeginWithTransactions(backup, keyspaces.clone());
-            (begin, STEP_MAX + DECISIONS_WAIT_MAX, CUTS_MAX)
+            (begin, STEP_MAX + DECISIONS_WAIT_MAX)
         };
         let mut nodes: Vec<_> = members.iter().map(|it| (*it, Progress::Running)).collect();
         self.step_all(&mut nodes, begin, begin_max).await;
         self.step_all(&mut nodes, copy(order), COPY_MAX).await;
-        let was_cut_late = !self.cut_all(&mut nodes, backup, cuts_max).await;
+        let was_cut_late = !self.cut_all(&mut nodes, backup).await;
         // The responses have brought the metadata of every node that may have led a transaction.
         let now = self.parts.peers.cluster.snapshot();
         let keyspaces_now = with_transactions(now.as_deref().unwrap_or(snapshot));
@@ -253,23 +253,18 @@ impl Backups {
             taken.warnings.push(format!(
                 "this backup may hold a part of a transaction, because its snapshots were not \
                  taken on all nodes together. A restore of these keyspaces needs \
-                 --accept-missing: {}",
+                 --accept-split-transactions: {}",
                 Vec::from_iter(keyspaces_now).join(", ")
             ));
         }
         Ok(taken)
     }
 
-    /// Cuts on all nodes, up to `cuts_max` times. Returns whether the last cut has reached every
+    /// Cuts on all nodes, up to [`CUTS_MAX`] times. Returns whether the last cut has reached every
     /// node before the first node's pause could end.
-    async fn cut_all(
-        &self,
-        nodes: &mut [(&Member, Progress)],
-        backup: u128,
-        cuts_max: u32,
-    ) -> bool {
+    async fn cut_all(&self, nodes: &mut [(&Member, Progress)], backup: u128) -> bool {
         let clock = &self.parts.peers.clock;
-        for _ in 0..cuts_max {
+        for _ in 0..CUTS_MAX {
             let begun = clock.now();
             self.step_all(nodes, Step::Cut(backup), STEP_MAX).await;
             if nodes.len() <= 1 || clock.now() <= begun + PAUSE_MAX {
