@@ -67,6 +67,10 @@ pub(crate) enum BulkError {
     #[error("{summary}, but other rows matched too; the statement is safe to repeat")]
     Incomplete { summary: String },
     #[error(
+        "{summary}, but the static columns keep their values: delete them by their partition key"
+    )]
+    StaticsKept { summary: String },
+    #[error(
         "could not copy {}: see {file} for the reason of each\nfirst failure: {first}",
         count_of_rows(*failed)
     )]

@@ -89,6 +89,7 @@ pub(super) async fn import_all(
         let imported = Box::pin(import(&lookup, &one, table, mark.next_us, mark.was_empty)).await?;
         mark.was_empty |= imported.was_empty;
         one.options.asks = false; // One answer holds for the whole list.
+        one.options.adds = true; // The next file finds the counters of this one.
         match imported.summary(table) {
             Ok(summary) => note(&summary),
             Err(error @ CopyError::SomeFailed { failed, .. }) => {

@@ -121,6 +121,10 @@ pub(super) async fn import(
     let mut target = Target::new(lookup, table, &layout, &options).await?;
     let records = Records::new(input, layout, &options).await?;
     let retries = Retries::new(options.attempts_max);
+    // Another import may have begun while this one checked its file, or waited for its input.
+    if target.has_counters() && !options.adds && !lookup.is_empty(table, retries).await? {
+        return Err(CopyError::CountersExist { table: table.shown() });
+    }
     let is_empty = !table.keeps_siblings() || lookup.is_empty(table, retries).await?;
     let extent = (records.input.spot(), file_len);
     let ledger = Ledger::open(&copy, table, records.layout.clone(), extent, is_empty, start_us)?;

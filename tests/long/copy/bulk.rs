@@ -36,7 +36,7 @@ fn rows_that_another_client_writes_after_the_scan_stay_as_they_are() -> Result<(
             let values = (1..=4).map(|c| format!("({k}, {c}, 'scanned')"));
             let values = values.collect::<Vec<_>>().join(", ");
             client.run(&format!("INSERT INTO app.{mode} (k, c, name) VALUES {values}"))?;
-            client.run(&format!("INSERT INTO app.{mode} (k, c) VALUES ({k}, 5)"))?;
+            client.run(&format!("INSERT INTO app.{mode} (k, c) VALUES ({k}, 5), ({k}, 6)"))?;
             let bulk = format!("{statement} WHERE k = {k} ALLOW FILTERING");
             let mut shell =
                 tunnel.hold_at("scanned", || place.begin(&bulk, &place.path("said")))?;
@@ -44,17 +44,18 @@ fn rows_that_another_client_writes_after_the_scan_stay_as_they_are() -> Result<(
             let plain = format!("UPDATE app.{mode} {using} SET");
             client.run(&format!("{plain} name = 'new' WHERE k = {k} AND c = 2"))?;
             client.run(&format!("{plain} v = 'added' WHERE k = {k} AND c = 3"))?;
-            client.run(&format!("DELETE FROM app.{mode} WHERE k = {k} AND c IN (4, 5)"))?;
+            client.run(&format!("DELETE FROM app.{mode} WHERE k = {k} AND c IN (4, 5, 6)"))?;
             if first_row.is_empty() {
                 client.run(&format!("INSERT INTO app.{mode} (k, c, v) VALUES ({k}, 5, 'new')"))?;
             }
+            client.run(&format!("INSERT INTO app.{mode} (k, c, v) VALUES ({k}, 6, 'first')"))?;
             let others = format!("SELECT * FROM app.{mode} WHERE k = {k} AND c > 1");
             let before = place.rows(&others)?;
             tunnel.release();
             let status = shell.wait()?;
             let said = place.read("said")?;
             ensure!(
-                status.code() == Some(1) && said.contains("skipped 4 rows that changed"),
+                status.code() == Some(1) && said.contains("skipped 5 rows that changed"),
                 "{said}"
             );
             ensure!(said.contains("ted 1 row in"), "{said}");
@@ -164,7 +165,7 @@ const STEPS: [(&str, &[&str], &str, &[&str]); 12] = [
     ),
     (
         "DELETE FROM T WHERE owner = 'ann' ALLOW FILTERING",
-        &["deleted 2 rows", "the static columns keep their values"],
+        &["the static columns keep their values", "deleted 2 rows"],
         "SELECT c, owner FROM T WHERE k = 1",
         &["null | ann"],
     ),
@@ -221,9 +222,11 @@ fn default_ttls_static_siblings_and_refused_rows_are_not_overlooked() -> Result<
     client.run("INSERT INTO app.t (k, s) VALUES (1, 1)")?;
     client.run("INSERT INTO app.t (k, s) VALUES (1, 2)")?;
     client.run("INSERT INTO app.t (k, s) VALUES (2, 3)")?;
+    client.run("INSERT INTO app.u (k, c) VALUES (9, 1)")?;
     for (statement, succeeds, wanted) in [
         ("DELETE FROM t WHERE s = 2 ALLOW FILTERING", false, "1 row whose siblings differ"),
-        ("DELETE FROM t WHERE s = 3 ALLOW FILTERING", true, "static columns keep their values"),
+        ("DELETE FROM t WHERE s = 3 ALLOW FILTERING", false, "static columns keep their values"),
+        ("DELETE FROM u WHERE k = 9 ALLOW FILTERING", true, "deleted 1 row"),
         ("INSERT INTO u SELECT * FROM t", false, "the siblings of its static columns differ"),
         ("INSERT INTO u SELECT k, c, v, w FROM t", true, "copied 1 row"),
         ("INSERT INTO u SELECT k, c, v FROM t USING TTL 500", false, "further values: delete it"),

@@ -1,6 +1,9 @@
 //! COPY FROM adds each row of a file to the counters once, or says that it cannot.
 
 use std::fmt::Write as _;
+use std::fs::File;
+use std::io::Write as _;
+use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
@@ -38,6 +41,25 @@ fn an_export_of_counters_is_imported_with_the_same_values() -> Result<()> {
     assert_eq!(place.rows("SELECT DISTINCT k, total FROM app.u")?, ["1 | 22", "2 | 8"]);
     let said = place.fail("COPY app.u FROM 't.csv' WITH TTL = 5")?;
     ensure!(said.contains("app.u has counters, so its rows cannot have a TTL"), "{said}");
+    place.finish()
+}
+
+#[test]
+fn counters_that_appear_before_the_first_row_stop_the_import() -> Result<()> {
+    let place = Place::single("copy-counters-race", &[HITS])?;
+    place.write("a.csv", "1,1\n")?;
+    place.write("b.csv", "1,2\n")?;
+    ensure!(Command::new("mkfifo").arg(place.path("pipe")).status()?.success());
+    let mut child = place.begin("COPY app.t FROM 'pipe'", &place.path("said"))?;
+    // This returns when the shell opens the pipe, after it has found the table empty.
+    let mut pipe = File::options().write(true).open(place.path("pipe"))?;
+    place.run("COPY app.t FROM 'a.csv, b.csv'")?;
+    pipe.write_all(b"1,1\n1,2\n")?;
+    drop(pipe);
+    let status = child.wait()?;
+    let said = place.read("said")?;
+    ensure!(!status.success() && said.contains("is not empty"), "{said}");
+    assert_eq!(place.rows("SELECT n FROM app.t")?, ["3"]);
     place.finish()
 }
 

@@ -7,13 +7,14 @@
 //! At a prompt, the rows of each page are saved in an undo file before they are written.
 
 use std::cell::{Cell, OnceCell, RefCell};
-use std::{io, slice};
+use std::{io, mem, slice};
 
 use driver::{Answer, ExecuteError, Session};
 use futures::future::join_all;
 use futures::stream::{self, StreamExt as _};
 use sql::{
-    Attribute, Change, Comparison, Delete, Name, Qualified, Select, Selector, Target, Update,
+    Attribute, Change, Comparison, Delete, Name, Qualified, Select, Selector, Target, TermKind,
+    Update,
 };
 use types::CqlType;
 
@@ -26,7 +27,6 @@ use super::tally::{Outcome, Tally};
 use super::undo_file::{Entry, LogFile, UndoLog};
 use super::{BulkError, BulkRunner, RETRIES, is_changing, refuse};
 use crate::common::progress::{Progress, Rate};
-use crate::common::screen::warn;
 use crate::common::table::{Column, Role, Scope, Table};
 use crate::copy::expiry::Expiry;
 use crate::copy::writer::is_refused;
@@ -57,10 +57,13 @@ pub(super) async fn delete(
 pub(super) async fn update(
     runner: BulkRunner<'_>,
     table: &Table,
-    update: Update,
-    copies: Vec<(Name, Selector)>,
+    mut update: Update,
+    mut copies: Vec<(Name, Selector)>,
     log: Option<&UndoLog<'_>>,
 ) -> Result<String, BulkError> {
+    if log.is_some() {
+        copies.extend(take_changing(runner.session, table, &mut update).await?);
+    }
     let mut assigned = Vec::new();
     for assignment in &update.assignments {
         let column = check_target(table, &assignment.target)?;
@@ -91,6 +94,33 @@ pub(super) async fn update(
     check_types(runner.session, table, &Select::new(selections, name_of(table)), &targets).await?;
     let action = Action::Update(update, targets.into_iter().zip(sources).collect());
     run(runner, table, &action, log).await
+}
+
+/// Removes the assignments such as `seen = now()`, and returns them as copies. The scan then
+/// evaluates them for each row, so the undo knows the values and can recognize later edits.
+async fn take_changing(
+    session: &Session,
+    table: &Table,
+    update: &mut Update,
+) -> Result<Vec<(Name, Selector)>, BulkError> {
+    let mut copies = Vec::new();
+    for assignment in mem::take(&mut update.assignments) {
+        let column = check_target(table, &assignment.target)?;
+        if let (Target::Column(name), Change::Set(term)) = (&assignment.target, &assignment.change)
+            && is_changing(term)
+            // An assignment computes in the type of its column, and a selector does not.
+            && (!column.kind.is_number() || matches!(term.kind, TermKind::Call { .. }))
+        {
+            let source = Selector::Term(term.clone());
+            let select = Select::new(vec![source.clone().into()], name_of(table));
+            if check_types(session, table, &select, slice::from_ref(&column)).await.is_ok() {
+                copies.push((name.clone(), source));
+                continue;
+            }
+        }
+        update.assignments.push(assignment);
+    }
+    Ok(copies)
 }
 
 /// Refuses a static column, and an element that is another one in the next run. Returns the column.
@@ -177,11 +207,15 @@ async fn run(
         return Err(error);
     }
     let tally = tally.into_inner();
-    if removes_rows && tally.total() > 0 && leaves_statics(table, action) {
-        warn("the static columns keep their values: delete them by their partition key");
-    }
+    let keeps_statics = removes_rows
+        && tally.total() > 0
+        && leaves_statics(table, action)
+        && query.count(Match::has_only_statics).await? > 0;
     let summary = format!("{verb} {}", Rate { rows: tally.count(Outcome::Applied), took });
-    if tally.finish() { Ok(summary) } else { Err(BulkError::Incomplete { summary }) }
+    if !tally.finish() {
+        return Err(BulkError::Incomplete { summary });
+    }
+    if keeps_statics { Err(BulkError::StaticsKept { summary }) } else { Ok(summary) }
 }
 
 /// If the rows are saved, the query reads the expiries of all their values.

@@ -30,6 +30,8 @@ pub(super) struct Query<'a> {
     pub(super) parts: Vec<Select>,
     /// The number of selected values, after which the key begins.
     width: usize,
+    /// The selections that read nothing of the row. One such as `uuid()` still differs by version.
+    terms: Vec<usize>,
     key_len: usize,
     expiries: Option<ExpiryColumns>,
     /// Where a result row has the number of versions.
@@ -90,6 +92,8 @@ impl<'a> Query<'a> {
     ) -> Self {
         let selections = &mut select.selections;
         let width = selections.len();
+        let is_term = |place: &usize| matches!(selections[*place].selector, Selector::Term(_));
+        let terms = (0..width).filter(is_term).collect();
         let key = scope.map_or(&[][..], |scope| table.key(scope.key()));
         selections.extend(key.iter().map(selection_of));
         let expiries = expiring.map(|values| ExpiryColumns::select(table, selections, values));
@@ -107,6 +111,7 @@ impl<'a> Query<'a> {
             session,
             parts: vec![select],
             width,
+            terms,
             key_len: key.len(),
             expiries,
             count_at,
@@ -167,9 +172,15 @@ impl<'a> Query<'a> {
         for row in &answer.rows {
             let cells = |places: Range<usize>| places.map(|at| row.raw(at).cloned()).collect();
             let key: Vec<_> = cells(self.width..self.width + self.key_len);
-            let version = Version { values: cells(0..self.width), expiries: self.expiries(row) };
+            let mut version =
+                Version { values: cells(0..self.width), expiries: self.expiries(row) };
             match matches.last_mut() {
-                Some(last) if !last.is_complete() && last.key == key => last.add(version),
+                Some(last) if !last.is_complete() && last.key == key => {
+                    for place in &self.terms {
+                        version.values[*place].clone_from(&last.versions[0].values[*place]);
+                    }
+                    last.add(version);
+                }
                 _ => {
                     let missing = match row.value(self.count_at) {
                         Ok(Some(Value::Int(count))) => count - 1,

@@ -23,7 +23,7 @@ use types::{CqlType, Value, collection};
 use super::query::{Match, Version, reads, restricts, selection_of};
 use super::statements::Statements;
 use super::{BulkError, refuse};
-use crate::common::table::{Column, Role, Table, list};
+use crate::common::table::{Column, Role, Scope, Table, list};
 use crate::copy::binding::Binding;
 use crate::copy::expiry::{Expiry, ExpiryUpdate, ValueExpiry};
 
@@ -54,6 +54,8 @@ pub(super) struct RowWrite<'a> {
 struct Shape {
     /// How many versions the condition accepts. With 0, it is `IF EXISTS`.
     versions: usize,
+    /// Whether an [`existence_check`] comes first.
+    checks_row: bool,
     rewrites_row: bool,
     /// How often [`RowWrite::early_copies`] follows.
     expiry_groups: usize,
@@ -140,7 +142,8 @@ impl<'a> RowWrite<'a> {
             removals,
             statements: Statements::new(session),
         };
-        write.prepared(Shape { versions, rewrites_row: false, expiry_groups: 0 }).await?;
+        let usual = Shape { versions, checks_row: false, rewrites_row: false, expiry_groups: 0 };
+        write.prepared(usual).await?;
         Ok(write)
     }
 
@@ -171,17 +174,20 @@ impl<'a> RowWrite<'a> {
         let newest = &row.versions[0];
         let expiry = newest.expiries.row;
         // A missing row has only nulls too, and an UPDATE would create it. A DELETE cannot.
-        let proves_row = newest.values[..self.regular_len].iter().any(Option::is_some);
-        let tests_values = !self.tested.is_empty() && (proves_row || self.action.removes_rows());
-        let versions = if tests_values { &row.versions[..] } else { &[] };
+        let checks_row = !self.action.removes_rows()
+            && newest.values[..self.regular_len].iter().all(Option::is_none);
+        let versions = if self.tested.is_empty() { 0 } else { row.versions.len() };
         let rewrites_row = self.action.sets_expiry() && expiry != Expiry::Never;
         let mut copies = newest.values[self.sources()].to_vec();
         let groups = self.early_copies.as_ref().map_or_else(Vec::new, |update| {
             update.split(&mut copies, &self.copy_expiries(newest), expiry)
         });
-        let shape = Shape { versions: versions.len(), rewrites_row, expiry_groups: groups.len() };
+        let shape = Shape { versions, checks_row, rewrites_row, expiry_groups: groups.len() };
 
         let mut binding = Binding::default();
+        if checks_row {
+            binding.push(row.key.iter().cloned());
+        }
         if rewrites_row {
             binding.push(row.key.iter().cloned());
             binding.push_present(self.kept_values(newest));
@@ -190,7 +196,7 @@ impl<'a> RowWrite<'a> {
         binding.push(copies);
         binding.push(row.key.iter().cloned());
         for place in 0..self.tested.len() {
-            binding.push(versions.iter().map(|version| version.values[place].clone()));
+            binding.push(row.versions.iter().map(|version| version.values[place].clone()));
         }
         if let Some(update) = &self.early_copies {
             for group in groups {
@@ -242,6 +248,9 @@ impl<'a> RowWrite<'a> {
 
     fn parts(&self, shape: Shape) -> Vec<String> {
         let mut statements = Vec::new();
+        if shape.checks_row {
+            statements.push(existence_check(self.table));
+        }
         if shape.rewrites_row {
             let key = self.table.key(Role::Clustering);
             let columns = [key, &self.tested[..self.regular_len]].concat();
@@ -316,6 +325,11 @@ fn is_expiry(attribute: &Attribute) -> bool {
 
 fn marker() -> Term {
     TermKind::Marker(Marker { name: None, index: 0 }).into()
+}
+
+/// Returns the statement by which a batch applies only if a row exists. Its markers are the key.
+pub(super) fn existence_check(table: &Table) -> String {
+    format!("CHECK {} WHERE {} IF EXISTS", table.path(), table.key_relations(Scope::Rows))
 }
 
 /// Returns `column = ?`, or `column IN (?, …)` for several values.

@@ -53,7 +53,7 @@ pub(super) enum RowChange {
 pub(super) enum NewValue {
     Unchanged,
     Known(Option<Bytes>),
-    /// A node has computed it, as with `now()`.
+    /// A node has computed it, as with `m[1] = now()`.
     Unknown,
 }
 

@@ -54,7 +54,7 @@ pub(super) async fn undo(runner: BulkRunner<'_>, file: &UndoFile) -> Result<Stri
         ));
     }
     let codec = RowCodec::new(&table);
-    let (total, has_siblings) = check(file, &codec).await?;
+    let (total, has_siblings) = check(file, &codec, runner.asks).await?;
     // A conditional write cannot add a sibling.
     if has_siblings {
         table.allow_plain_writes(session, RETRIES).await.map_err(CopyError::from)?;
@@ -108,8 +108,8 @@ pub(super) async fn undo(runner: BulkRunner<'_>, file: &UndoFile) -> Result<Stri
 }
 
 /// Checks all pending lines before the first write. Returns their number, and whether one of their
-/// rows has siblings.
-async fn check(file: &UndoFile, codec: &RowCodec) -> Result<(u64, bool), BulkError> {
+/// rows has siblings. Only a user who is asked can accept that later edits are overwritten.
+async fn check(file: &UndoFile, codec: &RowCodec, asks: bool) -> Result<(u64, bool), BulkError> {
     let mut total = 0;
     let mut has_siblings = false;
     let mut computed = BTreeSet::new();
@@ -124,9 +124,12 @@ async fn check(file: &UndoFile, codec: &RowCodec) -> Result<(u64, bool), BulkErr
         }
     }
     for name in computed {
-        warn(&format!(
-            "the statement did not give {name} a constant, so a later edit of it is overwritten too"
-        ));
+        let risk =
+            format!("the value that {name} got is unknown, so UNDO would overwrite later edits");
+        if !asks {
+            return refuse(format!("{risk}: to accept that, enter the command at a prompt"));
+        }
+        warn(&risk);
     }
     Ok((total, has_siblings))
 }

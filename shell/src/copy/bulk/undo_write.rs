@@ -14,6 +14,7 @@ use bytes::Bytes;
 use driver::{ExecuteError, Request, Session};
 
 use super::query::{Match, Version};
+use super::row_write::existence_check;
 use super::saved_row::{NewValue, RowChange, RowCodec, SavedRow};
 use super::statements::Statements;
 use super::tally::Outcome;
@@ -78,6 +79,7 @@ impl<'a> UndoWrite<'a> {
             let is_new = match &saved.new[at] {
                 NewValue::Unchanged => false,
                 NewValue::Known(new) => is(new) || (value.is_none() && now >= saved.new_end),
+                // The user has agreed to that at the prompt.
                 NewValue::Unknown => true,
             };
             if !is_new && !is(&old.values[at]) {
@@ -131,6 +133,11 @@ impl<'a> UndoWrite<'a> {
         let mut parts = Vec::new();
         let mut binding = Binding::default();
         if let StepKind::Update(current) = step.kind {
+            // A missing row has only nulls too, and the UPDATE would create it.
+            if current.values.iter().all(Option::is_none) {
+                parts.push(existence_check(self.table));
+                binding.push(saved.key.iter().cloned());
+            }
             if saved.change == RowChange::Rewritten {
                 // Only an INSERT changes the expiry of the row's marker.
                 parts.push(self.insert(&columns, ""));
@@ -138,13 +145,11 @@ impl<'a> UndoWrite<'a> {
                 binding.push_present(vec![None; columns.len()]);
                 binding.push([expiries.row.encode()]);
             }
-            // A missing row has only nulls too, and the UPDATE would create it.
-            let tests_values = current.values.iter().any(Option::is_some);
-            parts.push(self.update(&columns, tests_values));
+            parts.push(self.update(&columns));
             binding.push([expiries.row.encode()]);
             binding.push(values);
             binding.push(saved.key.iter().cloned());
-            binding.push(current.values.iter().filter(|_| tests_values).cloned());
+            binding.push(current.values.iter().cloned());
         } else {
             let condition = if context.is_some() { "" } else { " IF NOT EXISTS" };
             parts.push(self.insert(&columns, condition));
@@ -169,18 +174,14 @@ impl<'a> UndoWrite<'a> {
         format!("INSERT INTO {table} ({names}) VALUES ({markers}){condition} USING EXPIRY ?")
     }
 
-    fn update(&self, columns: &[Column], tests_values: bool) -> String {
+    fn update(&self, columns: &[Column]) -> String {
         let equations = |columns: &[Column]| -> Vec<String> {
             columns.iter().map(|column| format!("{} = ?", quoted(&column.name))).collect()
         };
         let table = self.table.path();
         let assignments = equations(columns).join(", ");
         let key = self.table.key_relations(Scope::Rows);
-        let condition = if tests_values {
-            equations(&self.codec.regular).join(" AND ")
-        } else {
-            "EXISTS".to_owned()
-        };
+        let condition = equations(&self.codec.regular).join(" AND ");
         format!("UPDATE {table} USING EXPIRY ? SET {assignments} WHERE {key} IF {condition}")
     }
 }

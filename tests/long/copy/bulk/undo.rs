@@ -119,6 +119,63 @@ fn later_edits_and_deletions_stay() -> Result<()> {
 }
 
 #[test]
+fn a_later_edit_of_a_computed_value_stays() -> Result<()> {
+    let place = Place::single("undo-computed", &[])?;
+    let mut client = place.cluster.nodes()[0].client()?;
+    let mut shell = prompt(&place)?;
+    for mode in MODES {
+        let table = format!("app.{mode}");
+        place.run(&format!(
+            "CREATE TABLE {table} (k int PRIMARY KEY, seen timestamp, id uuid, m map<int, uuid>)
+                 WITH conflict = '{mode}'"
+        ))?;
+        // In a siblings table, each row gets two equal versions.
+        for k in [1, 1, 2, 2] {
+            client.run(&format!("INSERT INTO {table} (k) VALUES ({k})"))?;
+        }
+        let update = |assignments| format!("UPDATE {table} SET {assignments} ALLOW FILTERING;");
+        let said = confirm(&mut shell, &update("seen = current_timestamp(), id = uuid()"))?;
+        let ids = place.rows(&format!("SELECT id FROM {table}"))?;
+        ensure!(said.contains("updated 2 rows") && ids[0] != ids[1], "{mode}: {ids:?}: {said}");
+        client.run(&format!("UPDATE {table} SET seen = 5 WHERE k = 2 IF EXISTS"))?;
+        let said = place.fail(&undo_command(&said)?)?;
+        ensure!(said.contains("restored 1 row") && said.contains("skipped 1 row"), "{said}");
+        let seen = format!("SELECT k, to_unix_timestamp(seen) FROM {table}");
+        assert_eq!(place.rows(&seen)?, ["1 | null", "2 | 5"], "{mode}");
+
+        // The shell does not learn the value of an element, so only a prompt can accept the risk.
+        let undo = undo_command(&confirm(&mut shell, &update("m[1] = uuid()"))?)?;
+        ensure!(place.fail(&undo)?.contains("enter the command at a prompt"), "{mode}");
+        let said = confirm(&mut shell, &undo)?;
+        ensure!(said.contains("would overwrite") && said.contains("restored 2 rows"), "{said}");
+        assert_eq!(place.rows(&format!("SELECT m FROM {table}"))?, ["null", "null"], "{mode}");
+    }
+    leave(shell)?;
+    place.finish()
+}
+
+#[test]
+fn the_first_value_of_an_emptied_row_stays_if_it_arrives_during_the_undo() -> Result<()> {
+    let (place, tunnel) = tunneled("undo-first-value")?;
+    let mut client = place.cluster.nodes()[0].client()?;
+    let mut shell = prompt(&place)?;
+    for mode in MODES {
+        client.run(&format!("INSERT INTO app.{mode} (k, c, name) VALUES (1, 1, 'saved')"))?;
+        let delete = format!("DELETE name FROM app.{mode} ALLOW FILTERING;");
+        let undo = undo_command(&confirm(&mut shell, &delete)?)?;
+        let mut child = tunnel.hold_at("saved", || place.begin(&undo, &place.path("said")))?;
+        client.run(&format!("UPDATE app.{mode} SET name = 'x' WHERE k = 1 AND c = 1 IF EXISTS"))?;
+        tunnel.release();
+        let status = child.wait()?;
+        let said = place.read("said")?;
+        ensure!(!status.success() && said.contains("skipped 1 row"), "{mode}: {said}");
+        assert_eq!(place.rows(&format!("SELECT name FROM app.{mode}"))?, ["x"], "{mode}");
+    }
+    leave(shell)?;
+    place.finish()
+}
+
+#[test]
 fn values_expire_when_they_would_have_without_the_statement() -> Result<()> {
     let cluster = Cluster::builder("undo-expiry").nodes(1).with_test_clock().start()?;
     let place = Place::of(cluster, "undo-expiry", &[])?;
