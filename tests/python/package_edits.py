@@ -160,8 +160,8 @@ class Edits(unittest.TestCase):
             _, context = carts.read("a")
             for note in "xy":
                 carts.change("a", assign(note=note), context=context)
-            for covered in context, "":
-                carts.delete("a", context=covered)
+            carts.delete("a", context=context)
+            self.assertRaises(starling.InvalidContext, carts.delete, "a", context="")
             self.assertEqual(carts.get("a").note, "x+y")
             for wrong in context, "cafe", "é":
                 self.assertRaises(starling.InvalidContext, carts.delete, "b", context=wrong)
@@ -286,8 +286,11 @@ class Edits(unittest.TestCase):
         self.assertRaisesRegex(ValueError, "consistency level", lww.using, consistency="X")
         with self.assertNoLogs("starling"):
             db.table(name, m=newest).change(1, assign())
+        with self.assertRaisesRegex(TypeError, "returned a dict"):
+            db.table(name).change(2, lambda _: {"m": {1: 1}})
+        self.assertIsNone(db.table(name).get(2))
         with self.assertLogs("starling") as logs:
-            db.table(name, m=newest).change(1, lambda _: {"m": {1: 1}})
+            db.table(name, m=newest).change(1, lambda _: {1: 1})
         [returned] = logs.output
         self.assertIn("returned a dict", returned)
 

@@ -138,6 +138,25 @@ class Expiry(unittest.TestCase):
             self.assertEqual((row.hits, row.tags, row.other), (3, {1, 2}, None))
             self.assertLessEqual(row.own, 1000)
 
+    def test_a_part_that_would_outlive_ttl_in_a_siblings_table_is_refused(self):
+        name, sessions = open_sessions("siblings", ttl=0)
+        before = sessions.get(1)
+        for edit in [
+            lambda row: row.tags.add(3),
+            lambda row: row.seen.update({1: 2}),
+            assign(tags={1, 3}, hits=1),
+            assign(home=(1, 3)),
+        ]:
+            self.assertRaisesRegex(ValueError, "outlive ttl", sessions.change, 1, edit, ttl=1000)
+        self.assertEqual(sessions.get(1), before)
+        left = sessions.change(1, assign(tags={1}, seen={}, home=(1, None)), ttl=1000)
+        self.assertEqual((sessions.get(1), expiries(name)), (left, {None}))
+        for number in 1, 2:
+            sessions.change(1, lambda row, number=number: row.seen.update({number: 1}), ttl=1000)
+        [row] = db.execute(f"SELECT seen, ttl(seen) AS left FROM {name}")
+        self.assertEqual(row.seen, {1: 1, 2: 1})
+        self.assertLessEqual(row.left, 1000)
+
     def test_a_renewal_undoes_no_write_between_its_read_and_its_write(self):
         def remove(row):
             row.user = None

@@ -194,6 +194,22 @@ class Transactions(unittest.TestCase):
             ]
             self.assertEqual(rows.get_many([*NAMES, "kim", "brief"]), wanted)
 
+    def test_a_put_after_a_delete_keeps_no_column_that_was_just_added(self):
+        for mode in MODES:
+            name = guarded("k int PRIMARY KEY, n int", mode)
+            table = db.table(name)
+            table.put(1, n=1)
+
+            def function(tx, name=name, table=table):
+                tx.delete(table, 1)
+                db.execute(f"ALTER TABLE {name} ADD IF NOT EXISTS late int")
+                db.execute(f"UPDATE {name} SET late = 7 WHERE k = 1 IF EXISTS")
+                tx.put(table, 1, n=2)
+
+            db.transact(function)
+            [row] = db.execute(f"SELECT n, late FROM {name}")
+            self.assertEqual((row.n, row.late), (2, None), mode)
+
     def test_every_value_equals_itself_as_a_condition(self):
         db.execute("CREATE TYPE IF NOT EXISTS spot (x float, label text)")
         at = datetime.fromisoformat("9000-01-01T00:00:00.001+00:00")

@@ -151,11 +151,10 @@ class Typed(unittest.TestCase):
             name, messages = open_messages(mode)
             race(messages, KEY, like("ann"), like("bob"))
             messages.using(causal=causal).change(KEY, assign(mood=Mood.LOUD), ttl=1)
-            logs = self.assertLogs if mode == "siblings" else self.assertNoLogs
-            with logs("starling"):
-                messages.change(KEY, assign(likes={"ann", "eve"}), ttl=1)
-            likes = {"ann", "eve"} if mode == "siblings" else {"ann"}
-            wanted = Message(*KEY, "hello", likes)
+            likes = {"ann"} if mode == "siblings" else {"ann", "eve"}
+            with self.assertNoLogs("starling"):
+                messages.change(KEY, assign(likes=likes), ttl=1)
+            wanted = Message(*KEY, "hello", {"ann"})
             wait_until(lambda t=messages, wanted=wanted: t.get(KEY) == wanted)
             self.assertEqual(cells(name, "ttl(text)"), [(None,)])
 

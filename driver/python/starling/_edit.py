@@ -4,6 +4,7 @@ Invariant: an assignment names only what was edited, so concurrent edits of othe
 and fields stay.
 """
 
+from collections import Counter
 from collections.abc import Callable, Hashable, Mapping
 from dataclasses import dataclass, field
 from itertools import compress
@@ -66,11 +67,14 @@ class Edit:
         self.columns = {*schema.differing(row, [old]), *filter(self._added.get, row)}
         self._refuse(self.columns - set(schema.writable))
         if isinstance(result, dict) and not self.columns:
-            log.warning(
-                "an edit of %s returned a dict and changed nothing: change the row in place, or "
-                "call update(key, column=value)",
-                schema.name,
+            problem = (
+                f"an edit of {schema.name} returned a dict and changed nothing: change the row in "
+                "place, or call update(key, column=value)"
             )
+            # Another dict may be the result of a call such as `row.settings.setdefault(…)`.
+            if result and result.keys() <= schema.types.keys():
+                raise TypeError(problem)
+            log.warning("%s", problem)
 
     def assignments(self, whole: set[str]) -> Assignments:
         """Writes the edit, and all of the columns in `whole`."""
@@ -94,6 +98,11 @@ class Edit:
         """Whether the edit adds to sets or lists and does nothing else, so it suits any row."""
         return bool(self.columns) and all(map(self._is_addition, self.columns))
 
+    def only_removes(self, column: str) -> bool:
+        """Whether the edit writes no element or field of this column."""
+        is_subset = self._parts(column, self.row) <= self._parts(column, self.old)
+        return is_subset and not self._added.get(column)
+
     def deletes_counts(self) -> bool:
         """Returns whether a `CausalSet` has lost a key, as it does in a merge table."""
         sets = [c for c in self.columns if isinstance(self.old[c], CausalSet)]
@@ -113,6 +122,16 @@ class Edit:
             for elements in (before, after)
         )
         return old <= new
+
+    def _parts(self, column: str, row: Row) -> Counter[Hashable]:
+        kind = self.schema.kinds[column]
+        value = row[column]
+        if self.schema.has_fields(column):
+            forms = enumerate(map(serialized, kind.subtypes, fields(kind, value)))
+            return Counter((at, form) for at, form in forms if form is not None)
+        if isinstance(value, Mapping):
+            return Counter(tuple(map(serialized, kind.subtypes, entry)) for entry in value.items())
+        return Counter(serialized(kind.subtypes[0], element) for element in value)
 
     def _keys(self, column: str, row: Row) -> set[Hashable]:
         of_key = self.schema.kinds[column].subtypes[0]

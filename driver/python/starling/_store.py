@@ -101,7 +101,7 @@ def store(
     if schema.mode == "siblings" and seen.versions and has_own_ttl:
         # Merged siblings and unedited elements are not this call's values. They must not expire
         # earlier than they would have.
-        kept = _take_unedited(reader, edit, changes, options)
+        kept = _take_unedited(reader, key, edit, changes, options)
         if kept.terms:
             columns = [column for column, *_ in kept.terms]
             longest = reader.longest_ttl(key, columns, options.ttl or 1)
@@ -161,15 +161,26 @@ def _disputed(reader: Reader, edit: Edit, seen: StoredRow) -> set[str]:
 
 
 def _take_unedited(
-    reader: Reader, edit: Edit, changes: Assignments, options: Options
+    reader: Reader, key: dict[str, Any], edit: Edit, changes: Assignments, options: Options
 ) -> Assignments:
-    """Removes and returns the assignments of a siblings table that rewrite stored values."""
+    """Removes and returns the assignments of a siblings table that rewrite stored values.
+
+    Fails if a new element or field would outlive `ttl`.
+    """
     schema = edit.schema
     edited = edit.columns - options.assigned
     has_parts = {c for c in edited if schema.empty(c) is not None or schema.has_fields(c)}
     partly_edited = {c for c in has_parts if stored(edit.old[c])}
-    if partly_edited:
-        columns = f"{quoted(sorted(partly_edited))} of the siblings table {schema.name}"
-        advice = "a merge table has a TTL per element"
-        reader.client.warn([f"{columns} expires as a whole, and keeps a later expiry: {advice}"])
-    return changes.take(partly_edited | (set(schema.writable) - edited - options.assigned))
+    kept = changes.take(partly_edited | (set(schema.writable) - edited - options.assigned))
+    if options.ttl and (written := {c for c in partly_edited if not edit.only_removes(c)}):
+        # The kept assignments all get the longest TTL among them.
+        together = {column for column, *_ in kept.terms}
+        columns = written | together if written & together else written
+        longest = reader.longest_ttl(key, sorted(columns), options.ttl)
+        if longest == 0 or 1000 * (longest - options.ttl) > CLOCK_SKEW_MS:
+            raise ValueError(
+                f"{quoted(sorted(written))} of the siblings table {schema.name} expires as a "
+                "whole, so the edit would outlive ttl: use a merge table, omit ttl, or assign the "
+                "whole value with update()"
+            )
+    return kept

@@ -23,7 +23,7 @@ from ._history import History, RowHistory
 from ._model import ClassModel, Editor
 from ._ranges import read_range
 from ._reader import Purpose, Reader, StoredRow
-from ._requests import Attempts, Request, is_invalid, is_unavailable, log
+from ._requests import Attempts, Request, is_invalid, is_unavailable
 from ._schema import quote, quoted, where
 from ._store import Options, incomplete, store
 from ._values import CausalSet, R, Reading, Row, Rule, T
@@ -222,7 +222,9 @@ class BaseTable(Generic[R]):
             elif covered := self._parse(context):
                 Write(self._reader, bound, StoredRow(schema, [], covered), history).delete()
             else:
-                log.warning("a delete in %s has an empty context, and removes nothing", schema.name)
+                raise InvalidContext(
+                    "the context is empty: read the row without sloppy, or omit the context"
+                )
 
         self._modify(bound, context, delete)
 

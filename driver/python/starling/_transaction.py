@@ -100,6 +100,8 @@ class _Draft:
         self._key = key
         self._seen = seen
         self._is_deleted = False
+        # A later `put` alone would keep a column that the loaded schema lacks.
+        self._was_deleted = False
         # The columns of all calls of `put`, or `None` if there was none.
         self._assigned: set[str] | None = None
         self._row: Row | None = None
@@ -139,10 +141,11 @@ class _Draft:
     def delete(self) -> None:
         self._replace(None)
         self._is_deleted = True
+        self._was_deleted = True
 
     def write(self, plan: Plan) -> None:
         seen = self._seen
-        if self._is_deleted:
+        if self._was_deleted:
             plan.delete(self._key, seen)
         if self._row is None:
             return

@@ -34,7 +34,8 @@ impl TableRef<'_> {
     /// Lets the written values expire after this many seconds, like `USING TTL`; 0 means never.
     ///
     /// [`change`](crate::RowRef::change) renews an expiring row whole, even if it edits nothing,
-    /// and never shortens it. In a permanent row, only the edit expires.
+    /// and never shortens it. In a permanent row, only the edit expires. A siblings table has one
+    /// expiry per collection, so `change` refuses to add to one that would outlive the TTL.
     ///
     /// ```no_run
     /// fn example(session: &starling_driver::Session) {

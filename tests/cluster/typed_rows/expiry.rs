@@ -210,7 +210,20 @@ async fn new_and_permanent_rows(logins: &mut Logins<'_>) -> Result<()> {
         rename(login);
         login.tags = [2, 3].into();
     };
-    logins.row(3, Some(1_500)).change(edit).await?;
+    let brief = logins.row(3, Some(1_500));
+    if logins.mode == "siblings" {
+        // A collection expires as a whole, so a permanent one can only lose elements.
+        let refill = |login: &mut Login| login.amounts = [(1, 2)].into();
+        logins.row(3, None).change(|login: &mut Login| login.amounts.insert(1, 1)).await?;
+        for error in [brief.change(edit).await.err(), brief.change(refill).await.err()] {
+            ensure!(matches!(error, Some(TableError::Refused { .. })), "{error:?}");
+        }
+        assert_eq!(logins.select("name, tags, amounts", 3)?, ["ann | {-1, 2} | {1: 1}"]);
+        brief.change(|login: &mut Login| login.tags.remove(&-1)).await?;
+        brief.change(rename).await?;
+    } else {
+        brief.change(edit).await?;
+    }
     logins.expect_steps(3, &["", "name", "steps", "tags[2]"], "null | 1 | null | null")
 }
 

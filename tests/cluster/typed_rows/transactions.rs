@@ -261,6 +261,28 @@ async fn a_transaction_sees_its_own_edits_of_rows_and_static_columns() -> Result
 }
 
 #[tokio::test]
+async fn a_put_after_a_delete_keeps_no_column_that_was_just_added() -> Result<()> {
+    let (cluster, session) = bank("driver-transact-new-column").await?;
+    for mode in MODES {
+        let table = session.table(mode);
+        fill(&session, mode, &[1]).await?;
+        let add = format!("ALTER TABLE {mode} ADD IF NOT EXISTS late int");
+        let update = format!("UPDATE {mode} SET late = 7 WHERE id = 0 IF EXISTS");
+        let replaced = session.transact().run(async |tx| {
+            tx.delete(&table, (0,)).await?;
+            session.execute(add.as_str()).await.unwrap();
+            session.execute(update.as_str()).await.unwrap();
+            tx.put(&table, (0,), &Balance { balance: Some(2) }).await
+        });
+        replaced.await?;
+        let rows = session.rows::<(i32, Option<i32>)>(format!("SELECT balance, late FROM {mode}"));
+        assert_eq!(rows.all().await?, [(2, None)], "{mode}");
+    }
+    drop(session);
+    cluster.finish()
+}
+
+#[tokio::test]
 async fn ordinary_writes_add_conditions_in_a_table_with_conditional_only() -> Result<()> {
     let (cluster, session) = bank("driver-conditional-only").await?;
     for mode in MODES {

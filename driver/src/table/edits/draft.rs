@@ -39,6 +39,8 @@ struct DraftRow<'s> {
     tested: BTreeMap<String, Option<Bytes>>,
     written: BTreeMap<String, Option<Bytes>>,
     presence: Presence,
+    /// Whether an edit has deleted the stored row, which a later one may have inserted again.
+    was_deleted: bool,
     /// When the written values expire. `None` is the table's default.
     expiry: Option<Expiry>,
 }
@@ -120,10 +122,11 @@ impl<'s> Draft<'s> {
 
     pub(in crate::table) async fn delete(&mut self, row: &RowEditor<'s>) -> Result<(), TableError> {
         let drafted = self.load(row, false).await?;
-        // If the row is written again, its INSERT clears the old values.
+        // If the row is written again, it begins with nulls.
         let names = drafted.stored.columns.iter().map(|column| &column.name);
         drafted.written.extend(names.map(|name| (name.clone(), None)));
         drafted.presence = Presence::Deleted;
+        drafted.was_deleted = drafted.stored.row.is_live;
         drafted.expiry = None;
         Ok(())
     }
@@ -147,7 +150,7 @@ impl<'s> Draft<'s> {
     }
 
     pub(super) fn writes(&self) -> Vec<Write> {
-        self.rows.values().filter_map(DraftRow::write).collect()
+        self.rows.values().flat_map(DraftRow::writes).collect()
     }
 
     /// Returns the columns of a type as the edits so far have left them.
@@ -197,6 +200,7 @@ impl<'s> DraftRow<'s> {
             tested: BTreeMap::new(),
             written: BTreeMap::new(),
             presence: Presence::Unchanged,
+            was_deleted: false,
         })
     }
 
@@ -269,18 +273,23 @@ impl<'s> DraftRow<'s> {
         exists.into_iter().chain(same).map(|test| self.editor.check(self.is_static, test)).collect()
     }
 
-    fn write(&self) -> Option<Write> {
+    fn writes(&self) -> Vec<Write> {
         let using = Using::default().expiring(self.expiry);
         let values = named(&self.written);
         match self.presence {
-            Presence::Deleted => Some(self.editor.deletion(Using::default())),
-            Presence::Inserted => Some(self.editor.insert(self.is_static, values, using)),
-            Presence::Unchanged if values.is_empty() => None,
+            Presence::Deleted => vec![self.editor.deletion(Using::default())],
+            Presence::Inserted => {
+                // The INSERT alone would keep a column that the session does not know yet.
+                let deletion = self.was_deleted.then(|| self.editor.deletion(Using::default()));
+                let insertion = self.editor.insert(self.is_static, values, using);
+                deletion.into_iter().chain([insertion]).collect()
+            }
+            Presence::Unchanged if values.is_empty() => Vec::new(),
             Presence::Unchanged => {
                 let terms = values.into_iter().map(|(name, value)| (name, Term::Assign(value)));
                 let terms: Vec<_> = terms.collect();
                 let terms = terms.iter().map(|(name, term)| (*name, term));
-                Some(self.editor.update(self.is_static, terms, using))
+                vec![self.editor.update(self.is_static, terms, using)]
             }
         }
     }

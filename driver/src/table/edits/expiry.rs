@@ -21,8 +21,8 @@ use crate::{ConflictMode, Context, TableError};
 const NOT_EDITED: &str = "nothing was edited in a permanent row, so no value got the TTL";
 const NOT_SHORTENED: &str =
     "the row outlives the TTL, so the edit expires with the row: only write() shortens a row";
-const KEEPS_EXPIRY: &str =
-    "a value expires as a whole in a siblings table, so one with unedited parts keeps its expiry";
+const KEEPS_EXPIRY: &str = "a collection or user-defined value expires as a whole in a siblings \
+    table, so the edit would outlive ttl(): use a merge table, or change() without ttl()";
 
 /// A row that outlives the TTL by less has probably just got the same one from another client.
 const OUTLIVES_MAX_MS: i64 = 60_000;
@@ -77,7 +77,7 @@ impl RowEditor<'_> {
                     if edit.is_empty() && wanted != Expiry::Never {
                         plan.warnings.push(NOT_EDITED.to_owned());
                     }
-                    let expiries = self.own_expiries(stored, &columns, wanted, &mut plan).await?;
+                    let expiries = self.own_expiries(stored, &columns, wanted).await?;
                     for (column, expiry) in columns.into_iter().zip(expiries) {
                         groups.entry(Some(expiry)).or_default().push(column);
                     }
@@ -151,22 +151,21 @@ impl RowEditor<'_> {
         Ok(Some(if ttl_s == 0 { Expiry::Never } else { instant }))
     }
 
-    /// Returns the expiry of each edited column of a permanent row.
+    /// Returns the expiry of each edited column of a permanent row. Fails if a new element or field
+    /// would outlive the TTL.
     async fn own_expiries(
         &mut self,
         stored: &StoredRow,
         columns: &[&ColumnEdit],
         wanted: Expiry,
-        plan: &mut Plan<'_>,
     ) -> Result<Vec<Expiry>, TableError> {
-        let has_old_parts = |edit: &ColumnEdit| edit.effect != Effect::Replaces;
-        let is_siblings = self.layout.mode == ConflictMode::Siblings;
-        if !is_siblings
-            || wanted == Expiry::Never
-            || !columns.iter().any(|column| has_old_parts(column))
-        {
-            return Ok(vec![wanted; columns.len()]);
-        }
+        let has_old_parts = |edit: &ColumnEdit| edit.effect != Effect::Replaces || !edit.assigns();
+        let needs_read = self.layout.mode == ConflictMode::Siblings
+            && columns.iter().any(|column| has_old_parts(column));
+        let longest = match wanted {
+            Expiry::At(wanted_ms) if needs_read => Expiry::At(wanted_ms + OUTLIVES_MAX_MS),
+            _ => return Ok(vec![wanted; columns.len()]),
+        };
         let is_static = columns[0].column.is_static;
         let found = self.snapshot(is_static, Some(&stored.context), self.row.level).await?;
         let mut expiries = Vec::new();
@@ -174,8 +173,8 @@ impl RowEditor<'_> {
             let column = found.columns.iter().find(|column| column.name == edit.column.name);
             let own = column.and_then(|column| column.expiry).filter(|_| has_old_parts(edit));
             let later = own.filter(|own| *own > wanted);
-            if later.is_some() && edit.effect != Effect::None {
-                plan.warnings.push(format!("{}: {KEEPS_EXPIRY}", edit.column.name));
+            if later > Some(longest) && !matches!(edit.effect, Effect::None | Effect::Removes) {
+                return Err(self.row.refused(KEEPS_EXPIRY));
             }
             // After a partial write, the nodes keep the later expiry themselves.
             expiries.push(later.filter(|_| edit.assigns()).unwrap_or(wanted));

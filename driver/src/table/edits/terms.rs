@@ -45,6 +45,8 @@ pub(super) enum Effect {
     None,
     /// It has only added to a set or appended to a list, which is right whatever the row held.
     Adds,
+    /// It has only removed elements or fields.
+    Removes,
     /// Some elements or fields of the old value remain.
     Modifies,
     Replaces,
@@ -142,7 +144,7 @@ impl MappedColumn {
         if before == after {
             return Ok(Effect::None);
         }
-        let (only_adds, keeps_parts) = match &self.kind {
+        let (only_adds, only_removes, keeps_parts) = match &self.kind {
             CqlType::Set(_) | CqlType::Map(..) => {
                 let kind = self.counts.as_ref().unwrap_or(&self.kind);
                 let mut before = entries(kind, before)?;
@@ -154,25 +156,31 @@ impl MappedColumn {
                 }
                 let is_set = self.counts.is_some() || matches!(self.kind, CqlType::Set(_));
                 let keeps_all = before.keys().all(|key| after.contains_key(key));
-                (is_set && keeps_all && !after.is_empty(), keeps_parts)
+                (is_set && keeps_all && !after.is_empty(), is_subset(&after, &before), keeps_parts)
             }
             CqlType::List(_) => {
                 let before = elements(&self.kind, before)?;
                 let after = elements(&self.kind, after)?;
                 let old: BTreeSet<_> = before.iter().collect();
-                (after.starts_with(&before), after.iter().any(|element| old.contains(element)))
+                let keeps_parts = after.iter().any(|element| old.contains(element));
+                let mut rest = before.iter();
+                let only_removes = after.iter().all(|element| rest.any(|next| next == element));
+                (after.starts_with(&before), only_removes, keeps_parts)
             }
             CqlType::User(_) => {
                 let before = fields(&self.kind, before)?;
                 let after = fields(&self.kind, after)?;
-                (false, before.iter().any(|(place, value)| after.get(place) == Some(value)))
+                let keeps_parts =
+                    before.iter().any(|(place, value)| after.get(place) == Some(value));
+                (false, is_subset(&after, &before), keeps_parts)
             }
-            _ => (false, false),
+            _ => (false, false, false),
         };
-        Ok(match (only_adds, keeps_parts) {
-            (true, _) => Effect::Adds,
-            (false, true) => Effect::Modifies,
-            (false, false) => Effect::Replaces,
+        Ok(match (only_adds, only_removes, keeps_parts) {
+            (true, ..) => Effect::Adds,
+            (false, true, _) => Effect::Removes,
+            (false, false, true) => Effect::Modifies,
+            (false, false, false) => Effect::Replaces,
         })
     }
 
@@ -413,6 +421,10 @@ pub(super) fn fields(
 /// Whether an entry or a field has got another value that is not null.
 fn is_assigned<K: Ord, V: Eq>(before: &BTreeMap<K, V>, current: &BTreeMap<K, V>, key: &K) -> bool {
     current.get(key).is_some_and(|value| before.get(key) != Some(value))
+}
+
+fn is_subset<K: Ord, V: Eq>(some: &BTreeMap<K, V>, all: &BTreeMap<K, V>) -> bool {
+    some.iter().all(|(key, value)| all.get(key) == Some(value))
 }
 
 fn count_of(value: Option<&Bytes>) -> i32 {
