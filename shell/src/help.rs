@@ -123,8 +123,8 @@ pub(crate) const COMMANDS: &[Topic] = &[
          rows that changed again; at a prompt, such a statement prints this command, which works \
          for a day\n\
          The nodes keep the rows of a TRUNCATE or DROP for a day. To get them back, stop the \
-         writes to the table, and run this in the system's shell, on a node's machine:\n\
-         starling restore --dropped --table shop.carts\n\
+         writes to the table, and run this in the system's shell:\n\
+         starling restore --dropped --table shop.carts --host 10.0.0.1\n\
          To undo any other UPDATE or DELETE, you need an earlier backup; see HELP BACKUP. If the \
          table has cdc = true, you can restore it as it was just before the mistake.\n\
          Manual: docs/how-to/undo.md",

@@ -7,8 +7,8 @@ pub(crate) const CONCEPTS: &[Topic] = &[
     topic(
         &["BACKUP", "BACK UP", "RESTORE", "SNAPSHOT"],
         "starling backup - | DIRECTORY | --to URL;  starling restore ARCHIVE | --from URL",
-        "These commands run in the system's shell, on a node's machine. This example backs up the \
-         cluster, and restores one table under another name:\n\
+        "These commands run in the system's shell, and --host names a node. This example backs up \
+         the cluster, and restores one table under another name:\n\
          starling backup - > monday.tar\n\
          starling restore monday.tar --table shop.carts --into shop.before\n\
          Clients can read and write during a backup, but all nodes must be up. A backup can be \
@@ -73,7 +73,7 @@ pub(crate) const CONCEPTS: &[Topic] = &[
          them, delete the rows at QUORUM. Then start an erasure in the system's shell, on a \
          node's machine, while all nodes are up:\n\
          DELETE FROM shop.customers WHERE id = 7;\n\
-         starling erase --force --table shop.customers\n\
+         starling erase --force --table shop.customers --host 10.0.0.1\n\
          An erasure cannot be cancelled. It empties the change logs, and no earlier TRUNCATE or \
          DROP can be undone afterwards. Backups keep their contents, so take a new one and delete \
          the older ones. The primary key of a deleted row stays for ten more days by default.\n\
