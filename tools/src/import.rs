@@ -287,8 +287,10 @@ impl Import<'_> {
             let is_weak = is_blind && self.target.level != self.args.level;
             let level = if is_weak { Consistency::One } else { self.target.level };
             if !target.is_empty(TokenRange::RING, level).await? {
-                let is_begun =
-                    |pass: &Layout| state.has_begun(&pass.identity(), pass.target.truncations);
+                let is_begun = |pass: &Layout| {
+                    let stored = state.checkpoint(&pass.identity()).ok().flatten();
+                    stored.is_some_and(|stored| stored.truncations == pass.target.truncations)
+                };
                 let is_resumed = !self.args.mirror && passes.iter().any(is_begun);
                 is_destructive |= warnings::warn_of_rows(&passes) && !is_resumed;
                 filled.push(&table.target);

@@ -27,9 +27,9 @@ pub struct RestoreTargets {
     /// The keyspaces of the backup that have run a transaction.
     #[serde(default)]
     pub with_transactions: Vec<String>,
-    /// How many grants `/api/restore/roles/grant` would return.
+    /// The `GRANT` statements that `/api/restore/roles/grant` would execute.
     #[serde(default)]
-    pub grants_due: usize,
+    pub grants_due: Vec<String>,
     /// How many roles of the backup the cluster lacks. A node that returns no grants omits it.
     pub roles_missing: Option<usize>,
 }

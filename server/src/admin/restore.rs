@@ -119,14 +119,19 @@ async fn begin(
                            `starling restore`\n";
             (StatusCode::CONFLICT, refusal).into_response()
         }
-        Ok(RestorePlan { tables, warnings, grants_due, roles_missing }) => {
+        Ok(RestorePlan { tables, warnings, roles_missing, .. }) => {
+            let grants_due = match state.restore.due_grants(&stored, &selection) {
+                Ok(statements) => statements,
+                Err(error) => return refused(&error),
+            };
             let names =
                 tables.iter().map(|it| format!("{}.{} into {}", it.keyspace, it.name, it.into));
             let effect = format!("ready to restore {}", names.collect::<Vec<_>>().join(", "));
             note_event(&state, &RestoreTarget::subject(&tables), "restore started".to_owned());
             let mut plan = with_occupied(&state, &stored, tables, first_new).await;
             plan.warnings.extend(warnings);
-            (plan.grants_due, plan.roles_missing) = (grants_due, Some(roles_missing));
+            plan.grants_due = grants_due;
+            plan.roles_missing = Some(roles_missing);
             (Extension(Effect(effect)), Json(plan)).into_response()
         }
         Err(error) => refused(&error),

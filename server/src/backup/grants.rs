@@ -39,6 +39,18 @@ struct ReturnedTables<'a> {
 }
 
 impl Restore {
+    /// Returns the `GRANT` statements that are due after [`Self::begin`].
+    ///
+    /// # Errors
+    /// [`RestoreError`], if the node is not ready.
+    pub fn due_grants(
+        &self,
+        stored: &ClusterMetadata,
+        selection: &Selection,
+    ) -> Result<Vec<String>, RestoreError> {
+        Ok(LostGrants::find(stored, selection, &self.snapshot()?.value).due_statements())
+    }
+
     /// Executes the next `GRANT` that is due after [`Self::begin`], and returns its text.
     ///
     /// # Errors
@@ -95,6 +107,11 @@ impl LostGrants {
 
     pub(super) fn due_count(&self) -> usize {
         self.due.len()
+    }
+
+    pub(super) fn due_statements(&self) -> Vec<String> {
+        let due = self.due.iter();
+        due.map(|((role, resource), granted)| as_cql(role, resource, *granted)).collect()
     }
 
     /// Lists the grants that only the operator can decide to return.
@@ -227,11 +244,7 @@ mod tests {
 
     fn due(now: &ClusterMetadata, table: Option<&str>, into: Option<&str>) -> Vec<String> {
         let [keyspace, table, into] = [Some("app"), table, into].map(|word| word.map(String::from));
-        let due = LostGrants::find(&backup(), &Selection { keyspace, table, into }, now).due;
-        let statement = |((role, resource), granted): ((String, Resource), Permissions)| {
-            as_cql(&role, &resource, granted)
-        };
-        due.into_iter().map(statement).collect()
+        LostGrants::find(&backup(), &Selection { keyspace, table, into }, now).due_statements()
     }
 
     #[test]

@@ -87,18 +87,15 @@ fn grants_on_a_dropped_table_or_keyspace_return_on_request() -> Result<()> {
     admin.run("REVOKE SELECT ON app.t FROM readers")?;
     admin.run("DROP TABLE app.t")?;
     assert_eq!(restore("--table app.t --into app.copy")?, [""; 0]);
-    let plain = "starling restore all.tar --host $NODE --secret-file $SECRET --table app.t";
-    let outcome = user.outcome(plain)?;
-    ensure!(outcome.status.success() && outcome.stderr.contains("--only-grants"), "{outcome:?}");
+    let listed = restore("--table app.t")?;
+    assert_eq!(listed, ["GRANT SELECT ON TABLE app.t TO readers;"]);
     assert_eq!(Client::log_in(node, "ann", "of ann")?.refusal("SELECT k FROM app.t")?.code, 0x2100);
-    let only_grants = "--table app.t --only-grants";
-    assert_eq!(restore(only_grants)?, ["GRANT SELECT ON TABLE app.t TO readers;"]);
-    assert_eq!(restore(only_grants)?, [""; 0]);
+    admin.run(&listed[0])?;
     assert_eq!(Client::log_in(node, "ann", "of ann")?.rows("SELECT k FROM app.t")?.shown()?, ["7"]);
-    ensure!(cluster.nodes()[0].log()?.contains("done: GRANT SELECT ON TABLE app.t TO readers"));
 
     admin.run("DROP KEYSPACE app")?;
     assert_eq!(restore("--roles")?.len(), 2);
+    ensure!(cluster.nodes()[0].log()?.contains("done: GRANT SELECT ON TABLE app.t TO readers"));
     assert_eq!(grants()?, before);
 
     // A new role with an old name may be somebody else, so its grant is only printed.
@@ -106,9 +103,11 @@ fn grants_on_a_dropped_table_or_keyspace_return_on_request() -> Result<()> {
     admin.run("DROP ROLE 'Night \"shift\"; --'")?;
     admin.run("CREATE ROLE 'Night \"shift\"; --'")?;
     let printed = restore("")?;
-    restore("--only-grants")?;
+    assert_eq!(printed.len(), 2);
     ensure!(!grants()?.concat().contains("Night"));
-    admin.run(&printed[0])?;
+    for statement in &printed {
+        admin.run(statement)?;
+    }
     assert_eq!(grants()?, before);
     cluster.finish()
 }
@@ -123,10 +122,8 @@ fn an_anonymous_restore_returns_no_grant() -> Result<()> {
     };
     user.run("starling secure nodes --host $NODE --secret-file $SECRET")?;
     shell(&CLUSTER[3..5].join("; "))?;
-    user.run("starling backup - --host $NODE > all.tar")?;
     shell("DROP TABLE app.t")?;
-    user.run("starling restore all.tar --host $NODE")?;
-    let restore = "starling restore all.tar --host $NODE --only-grants";
+    let restore = "starling restore --dropped --table app.t --host $NODE";
     user.refused(restore, 1, "the rows are restored, but not all grants")?;
     ensure!(!shell("LIST ALL PERMISSIONS OF readers")?.contains("app.t"));
     user.run(&format!("{restore} --secret-file $SECRET"))?;

@@ -1,6 +1,7 @@
 //! The driver's transactions, and its ordinary writes to tables with `conditional_only`.
 
 use std::cell::Cell;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -37,6 +38,12 @@ struct Balance {
 struct Line {
     total: Option<i32>,
     tags: resolve::CausalSet<String>,
+}
+
+#[derive(Debug, Clone, PartialEq, DeserializeRow, SerializeRow)]
+struct User {
+    #[scylla(default_when_null)]
+    roles: BTreeSet<i32>,
 }
 
 #[derive(Debug, PartialEq)]
@@ -307,6 +314,45 @@ async fn ordinary_writes_add_conditions_in_a_table_with_conditional_only() -> Re
     ensure!(session.execute(check.clone()).await?.applied()?);
     let error = session.execute_batch(vec![check]).await.unwrap_err();
     ensure!(matches!(error, ExecuteError::Unsent { .. }), "{error}");
+    drop(session);
+    cluster.finish()
+}
+
+#[tokio::test]
+async fn a_ttl_never_shortens_the_other_elements_of_a_permanent_set() -> Result<()> {
+    let (cluster, session) = connected("driver-conditional-ttl").await?;
+    for mode in MODES {
+        let create = format!(
+            "CREATE TABLE app.{mode} (id int PRIMARY KEY, roles set<int>) \
+             WITH conflict = '{mode}' AND conditional_only = true"
+        );
+        cluster.define(&[create.as_str()])?;
+        session.refresh().await?;
+        let users = session.table(mode);
+        let brief = session.table(mode).ttl(3_600);
+        let permanent = User { roles: [1, 2].into() };
+        users.key((0,)).write(&permanent, &Context::nothing()).await?;
+        let add = |user: &mut User| user.roles.insert(3);
+        let remove = |user: &mut User| user.roles.remove(&1);
+        let mixed = session.transact().run(async |tx| {
+            tx.change(&users, (0,), add).await?;
+            tx.change(&brief, (0,), remove).await
+        });
+        let errors = [
+            mixed.await.err(),
+            brief.key((0,)).change(add).await.err(),
+            brief.key((0,)).change(remove).await.err(),
+        ];
+        for error in errors {
+            ensure!(matches!(error, Some(TableError::Refused { .. })), "{mode}: {error:?}");
+        }
+        assert_eq!(users.key((0,)).get::<User>().await?, Some(permanent));
+
+        // A new value has no permanent element.
+        brief.key((0,)).change(|user: &mut User| user.roles = [7].into()).await?;
+        brief.key((0,)).change(add).await?;
+        assert_eq!(users.key((0,)).get::<User>().await?, Some(User { roles: [3, 7].into() }));
+    }
     drop(session);
     cluster.finish()
 }

@@ -48,7 +48,7 @@ fn one_partition_resumes_in_its_middle_unless_the_target_was_truncated() -> Resu
     ensure_copied(&cluster, "u")?;
 
     importer.kill_after(&format!("{limited} --from-level ONE"), 100)?;
-    let said = importer.succeed(options)?;
+    let said = importer.succeed(&format!("{options} --yes"))?;
     ensure_says(&said, "belongs to an import with other options")?;
     ensure_says(&said, &format!("imported {ROWS} rows in"))?;
     assert_eq!(fs::read_dir(importer.home.path())?.count(), 0);
@@ -66,6 +66,9 @@ fn counters_count_once_through_kills_and_a_lost_state_file() -> Result<()> {
     let importer = Importer::new(cluster.addresses()[0])?;
     let options = "--table app.t --into app.u";
     importer.kill_after(&format!("{options} --rate 250"), 500)?;
+    // With other options, the import would start over.
+    let other = format!("{options} --from-level ONE");
+    ensure_says(&importer.exit_with(1, &other)?.stderr, "add --yes")?;
     ensure_says(&importer.succeed(options)?, "resuming the import of")?;
     ensure_copied(&cluster, "u")?;
 

@@ -108,7 +108,8 @@ fn the_schema_and_the_roles_come_from_cassandra() -> Result<()> {
         "shop.users (new table",
         "gc_grace_seconds = 60",
     ];
-    let refused = ["legacy.t is left out", "add --drop-masks", "cannot be imported: legacy.t"];
+    let refused =
+        ["legacy.t is left out", "--table legacy.t --drop-masks", "cannot be imported: legacy.t"];
     import(&cluster, &format!("{from} --table legacy.t --dry-run"), 1, &refused)?;
     import(&cluster, &format!("{both} --dry-run"), 1, &[&left_out[..], &planned].concat())?;
     let keyspaces = target.rows("SELECT keyspace_name FROM system_schema.keyspaces")?.shown()?;

@@ -93,13 +93,9 @@ pub struct RestoreArgs {
     #[arg(long)]
     merge: bool,
     /// Also restore the roles that the cluster lacks, with their passwords, grants and identities.
-    /// The grants on dropped tables return too, as with --only-grants.
+    /// The grants on dropped tables return too, even those that were revoked after the backup.
     #[arg(long)]
     roles: bool,
-    /// Restore no rows, but return the grants on tables that were dropped and have been restored.
-    /// That includes grants that were revoked after the backup.
-    #[arg(long, conflicts_with_all = ["roles", "dry_run"])]
-    only_grants: bool,
     /// Continue even if the parts, change logs or dropped rows of some nodes are missing or
     /// damaged. Writes that only those nodes had will not be restored.
     #[arg(long)]

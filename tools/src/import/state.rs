@@ -123,17 +123,6 @@ impl ImportState {
         Err(format!("{} belongs to an import {other}", self.file.path().display()))
     }
 
-    /// Whether an interrupted import between these clusters has begun a pass, with any options, and
-    /// the target table has not been truncated since.
-    pub(super) fn has_begun(&self, pass: &str, truncations: u32) -> bool {
-        self.content.passes.iter().any(|(key, stored)| {
-            key.starts_with(pass)
-                && stored.truncations == truncations
-                && !stored.origin.source.is_disjoint(&self.origin.source)
-                && !stored.origin.target.is_disjoint(&self.origin.target)
-        })
-    }
-
     /// Says that a pass continues at a checkpoint, which may be long abandoned.
     pub(super) fn announce(&self, layout: &Layout, checkpoint: &Checkpoint) {
         let began = DateTime::from_timestamp(checkpoint.origin.began_us / 1_000_000, 0);
@@ -301,8 +290,6 @@ mod tests {
             fs::write(&path, GOLDEN).unwrap();
             let mut state = open(&path, run).unwrap();
             assert!(state.checkpoint("other").unwrap_err().ends_with(why), "{why}");
-            assert_eq!(state.has_begun("other", 0), why == "with other options", "{why}");
-            assert!(!state.has_begun("other", 1) && !state.has_begun("own", 0), "{why}");
             state.store("other", state.start(0)).unwrap();
             state.finish().unwrap();
             assert!(!path.exists());

@@ -13,10 +13,11 @@ use bytes::Bytes;
 use types::Consistency;
 
 use super::RowEditor;
+use super::expiry::OUTLIVES_MAX_MS;
 use super::layout::StoredRow;
 use super::renewal::NamedValues;
 use super::snapshot::{Snapshot, StoredColumn};
-use super::terms::{MappedColumn, Term};
+use super::terms::{Edit, MappedColumn, Term};
 use super::write::{Expiry, Test, Using, Write};
 use crate::table::KeyCells;
 use crate::table::cells::Cells;
@@ -43,6 +44,8 @@ struct DraftRow<'s> {
     was_deleted: bool,
     /// When the written values expire. `None` is the table's default.
     expiry: Option<Expiry>,
+    /// The latest expiry of the stored elements and fields that are part of written values.
+    kept_until: Option<Expiry>,
 }
 
 /// What the edits have done to a row as a whole.
@@ -80,12 +83,16 @@ impl<'s> Draft<'s> {
         }
         let mut result = None;
         let (value, edit) = row.edit(&current, |value: &mut T| result = Some(change(value)))?;
-        for is_static in [false, true] {
-            if is_static && edit.of_part(true).next().is_none() {
-                continue;
-            }
+        let parts: &[bool] =
+            if edit.of_part(true).next().is_some() { &[false, true] } else { &[false] };
+        // A refusal must leave the draft as it was, because the application may still commit it.
+        for &is_static in parts {
+            self.load(row, is_static).await?.refuse_shortening(row, &edit)?;
+        }
+        for &is_static in parts {
             // The read has happened above, so this only finds the row.
             let drafted = self.rows.get_mut(&row.name(is_static)).expect("the row was read");
+            drafted.kept_until = drafted.kept_until_after(&edit);
             drafted.extend_life(row).await?;
             for edited in edit.of_part(is_static) {
                 let value =
@@ -128,6 +135,7 @@ impl<'s> Draft<'s> {
         drafted.presence = Presence::Deleted;
         drafted.was_deleted = drafted.stored.row.is_live;
         drafted.expiry = None;
+        drafted.kept_until = None;
         Ok(())
     }
 
@@ -201,6 +209,7 @@ impl<'s> DraftRow<'s> {
             written: BTreeMap::new(),
             presence: Presence::Unchanged,
             was_deleted: false,
+            kept_until: None,
         })
     }
 
@@ -226,6 +235,31 @@ impl<'s> DraftRow<'s> {
         let value = column.and_then(|column| column.values[0].clone());
         self.tested.insert(name.to_owned(), value.clone());
         Ok(value)
+    }
+
+    fn kept_until_after(&self, edit: &Edit) -> Option<Expiry> {
+        let is_kept = |column: &&StoredColumn| {
+            let mut edits = edit.of_part(self.is_static);
+            !self.written.contains_key(&column.name)
+                && edits.any(|edited| edited.column.name == column.name && edited.keeps_parts())
+        };
+        let kept = self.stored.columns.iter().filter(is_kept);
+        kept.filter_map(|column| column.expiry).chain(self.kept_until).max()
+    }
+
+    /// Fails if stored elements or fields would expire early. All edits of a row are written as
+    /// whole values with one expiry.
+    fn refuse_shortening(&self, row: &RowEditor<'_>, edit: &Edit) -> Result<(), TableError> {
+        let current = self.expiry.filter(|expiry| *expiry != Expiry::Never);
+        if let Some(Expiry::At(end_ms)) = current.max(row.wanted_expiry(&self.stored.row)?)
+            && self.kept_until_after(edit) > Some(Expiry::At(end_ms + OUTLIVES_MAX_MS))
+        {
+            return Err(row.row.refused(
+                "a conditional change writes a collection or user-defined value as a whole, so its \
+                 other elements or fields would expire with ttl(): change() the row without ttl()",
+            ));
+        }
+        Ok(())
     }
 
     /// Chooses the expiry of an edit by the table in `expiry`, and renews the row if needed.

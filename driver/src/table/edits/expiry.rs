@@ -25,7 +25,7 @@ const KEEPS_EXPIRY: &str = "a collection or user-defined value expires as a whol
     table, so the edit would outlive ttl(): use a merge table, or change() without ttl()";
 
 /// A row that outlives the TTL by less has probably just got the same one from another client.
-const OUTLIVES_MAX_MS: i64 = 60_000;
+pub(super) const OUTLIVES_MAX_MS: i64 = 60_000;
 
 /// The requests of one change.
 #[derive(Default)]

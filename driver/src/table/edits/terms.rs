@@ -277,6 +277,15 @@ impl ColumnEdit {
         matches!(self.terms[..], [Term::Assign(_)])
     }
 
+    /// Whether elements or fields of the old value may remain.
+    pub(super) fn keeps_parts(&self) -> bool {
+        let omits_fields = match &self.column.kind {
+            CqlType::User(user) => !self.assigns() && self.terms.len() < user.names.len(),
+            _ => false,
+        };
+        self.value.is_some() && (self.effect != Effect::Replaces || omits_fields)
+    }
+
     /// Returns the value as the column stores it. A set lacks the counts of a `CausalSet`.
     pub(super) fn stored_value(&self) -> Result<Option<Bytes>, ValueError> {
         let MappedColumn { kind: CqlType::Set(_), counts: Some(counts), .. } = &self.column else {

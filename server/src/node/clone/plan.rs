@@ -116,9 +116,10 @@ impl ClonePlan {
         let apart: Vec<_> = apart.map(schema::Table::full_name).collect();
         ensure!(
             apart.is_empty(),
-            "this copy and that of the plan were made so far apart (over half of gc.age, or of a \
-             table's gc_grace_seconds) that deleted rows could return in {}: copy all nodes again, \
-             closer together, or restore a backup",
+            "the nodes of this copy and of the plan's copy last ran so far apart (over five days, \
+             or half of a table's gc_grace_seconds) that deleted rows could return in {}: start \
+             any node that has been down and copy all nodes again, closer together, or restore a \
+             backup",
             apart.join(", ")
         );
         Ok(())
@@ -222,7 +223,14 @@ mod tests {
         let older = CopyOrigin::of(&formed(), 0);
         plan(&value).check(older).unwrap();
         let late = CopyOrigin { time_us: 7 * 86_400_000_000, ..older };
-        assert!(plan(&value).check(late).unwrap_err().to_string().contains("return in app.t:"));
+        let refusal = plan(&value).check(late).unwrap_err().to_string();
+        assert!(
+            refusal.contains("return in app.t: start any node that has been down"),
+            "{refusal}"
+        );
+        let five_days_us = 5 * 86_400_000_000;
+        plan(&value).check(CopyOrigin { time_us: five_days_us, ..older }).unwrap();
+        assert!(plan(&value).check(CopyOrigin { time_us: five_days_us + 1, ..older }).is_err());
         value.partition_states[0].since = value.epoch;
         assert!(plan(&value).check(older).unwrap_err().to_string().contains("moved"));
     }

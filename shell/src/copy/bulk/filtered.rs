@@ -13,8 +13,7 @@ use driver::{Answer, ExecuteError, Session};
 use futures::future::join_all;
 use futures::stream::{self, StreamExt as _};
 use sql::{
-    Attribute, Change, Comparison, Delete, Name, Qualified, Select, Selector, Target, TermKind,
-    Update,
+    Attribute, Change, Comparison, Delete, Name, Qualified, Select, Selector, Target, Update,
 };
 use types::CqlType;
 
@@ -96,7 +95,7 @@ pub(super) async fn update(
     run(runner, table, &action, log).await
 }
 
-/// Removes the assignments such as `seen = now()`, and returns them as copies. The scan then
+/// Removes the assignments that compute a value, and returns them as copies. The scan then
 /// evaluates them for each row, so the undo knows the values and can recognize later edits.
 async fn take_changing(
     session: &Session,
@@ -107,9 +106,9 @@ async fn take_changing(
     for assignment in mem::take(&mut update.assignments) {
         let column = check_target(table, &assignment.target)?;
         if let (Target::Column(name), Change::Set(term)) = (&assignment.target, &assignment.change)
-            && is_changing(term)
-            // An assignment computes in the type of its column, and a selector does not.
-            && (!column.kind.is_number() || matches!(term.kind, TermKind::Call { .. }))
+            && term.constant(&column.kind).is_err()
+            // An assignment divides in the type of its column, but `1 / 2` is 0 in a selector.
+            && !term.to_string().contains('/')
         {
             let source = Selector::Term(term.clone());
             let select = Select::new(vec![source.clone().into()], name_of(table));
@@ -185,7 +184,15 @@ async fn run(
     let unsaved = if caution.is_empty() { "" } else { " without an undo" };
     let question =
         |rows: &str| format!("{caution}{imperative} {rows} of {}{unsaved}?", table.shown());
-    let total = runner.confirm(&query, |row| !row.has_only_statics(), question).await?;
+    let may_keep_statics = removes_rows && leaves_statics(table, action);
+    let total = runner.confirm(&query, |row| !row.has_only_statics(), question).await;
+    if matches!(total, Err(BulkError::NoRows))
+        && may_keep_statics
+        && query.count(Match::has_only_statics).await? > 0
+    {
+        return Err(BulkError::StaticsKept { summary: "0 rows match".to_owned() });
+    }
+    let total = total?;
     let verb = if removes_rows { "deleted" } else { "updated" };
     let writer = RowWriter {
         runner,
@@ -207,10 +214,8 @@ async fn run(
         return Err(error);
     }
     let tally = tally.into_inner();
-    let keeps_statics = removes_rows
-        && tally.total() > 0
-        && leaves_statics(table, action)
-        && query.count(Match::has_only_statics).await? > 0;
+    let keeps_statics =
+        may_keep_statics && tally.total() > 0 && query.count(Match::has_only_statics).await? > 0;
     let summary = format!("{verb} {}", Rate { rows: tally.count(Outcome::Applied), took });
     if !tally.finish() {
         return Err(BulkError::Incomplete { summary });

@@ -27,6 +27,10 @@ use crate::common::table::{Column, Role, Scope, Table, list};
 use crate::copy::binding::Binding;
 use crate::copy::expiry::{Expiry, ExpiryUpdate, ValueExpiry};
 
+/// The most that a write with an [`existence_check`] assigns. The check makes it a batch, which the
+/// nodes limit to 4 MiB by default. A larger write has only `IF EXISTS`.
+pub(super) const CHECKED_BYTES_MAX: usize = 2 << 20;
+
 /// A filtered statement.
 pub(super) enum Action {
     Delete(Delete),
@@ -41,6 +45,8 @@ pub(super) struct RowWrite<'a> {
     /// The columns of the condition: all regular ones, and then the static ones that are read.
     tested: Vec<Column>,
     regular_len: usize,
+    /// The length of the statement's assignments, which approximates the size of their constants.
+    constant_bytes: usize,
     /// Writes the copies that expire before their row.
     early_copies: Option<ExpiryUpdate>,
     /// The elements that a rewritten row must leave out, each with the index of its list. In an LWW
@@ -138,6 +144,7 @@ impl<'a> RowWrite<'a> {
             action,
             tested,
             regular_len: of_role(Role::Regular).count(),
+            constant_bytes: action.assignments().iter().map(|one| one.to_string().len()).sum(),
             early_copies: early_copies.filter(|_| action.keeps_expiry()),
             removals,
             statements: Statements::new(session),
@@ -174,9 +181,12 @@ impl<'a> RowWrite<'a> {
         let newest = &row.versions[0];
         let expiry = newest.expiries.row;
         // A missing row has only nulls too, and an UPDATE would create it. A DELETE cannot.
-        let checks_row = !self.action.removes_rows()
+        let is_empty = !self.action.removes_rows()
             && newest.values[..self.regular_len].iter().all(Option::is_none);
-        let versions = if self.tested.is_empty() { 0 } else { row.versions.len() };
+        let bytes = self.constant_bytes + bytes_of(&newest.values[self.sources()]);
+        let checks_row = is_empty && bytes <= CHECKED_BYTES_MAX;
+        let tests_values = !self.tested.is_empty() && (checks_row || !is_empty);
+        let versions = if tests_values { row.versions.len() } else { 0 };
         let rewrites_row = self.action.sets_expiry() && expiry != Expiry::Never;
         let mut copies = newest.values[self.sources()].to_vec();
         let groups = self.early_copies.as_ref().map_or_else(Vec::new, |update| {
@@ -196,7 +206,8 @@ impl<'a> RowWrite<'a> {
         binding.push(copies);
         binding.push(row.key.iter().cloned());
         for place in 0..self.tested.len() {
-            binding.push(row.versions.iter().map(|version| version.values[place].clone()));
+            let accepted = &row.versions[..versions];
+            binding.push(accepted.iter().map(|version| version.values[place].clone()));
         }
         if let Some(update) = &self.early_copies {
             for group in groups {
@@ -330,6 +341,10 @@ fn marker() -> Term {
 /// Returns the statement by which a batch applies only if a row exists. Its markers are the key.
 pub(super) fn existence_check(table: &Table) -> String {
     format!("CHECK {} WHERE {} IF EXISTS", table.path(), table.key_relations(Scope::Rows))
+}
+
+pub(super) fn bytes_of(values: &[Option<Bytes>]) -> usize {
+    values.iter().flatten().map(Bytes::len).sum()
 }
 
 /// Returns `column = ?`, or `column IN (?, …)` for several values.

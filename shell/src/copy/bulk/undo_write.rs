@@ -14,7 +14,7 @@ use bytes::Bytes;
 use driver::{ExecuteError, Request, Session};
 
 use super::query::{Match, Version};
-use super::row_write::existence_check;
+use super::row_write::{CHECKED_BYTES_MAX, bytes_of, existence_check};
 use super::saved_row::{NewValue, RowChange, RowCodec, SavedRow};
 use super::statements::Statements;
 use super::tally::Outcome;
@@ -134,7 +134,9 @@ impl<'a> UndoWrite<'a> {
         let mut binding = Binding::default();
         if let StepKind::Update(current) = step.kind {
             // A missing row has only nulls too, and the UPDATE would create it.
-            if current.values.iter().all(Option::is_none) {
+            let is_empty = current.values.iter().all(Option::is_none);
+            let tests_values = !is_empty || bytes_of(&values) <= CHECKED_BYTES_MAX;
+            if is_empty && tests_values {
                 parts.push(existence_check(self.table));
                 binding.push(saved.key.iter().cloned());
             }
@@ -145,11 +147,11 @@ impl<'a> UndoWrite<'a> {
                 binding.push_present(vec![None; columns.len()]);
                 binding.push([expiries.row.encode()]);
             }
-            parts.push(self.update(&columns));
+            parts.push(self.update(&columns, tests_values));
             binding.push([expiries.row.encode()]);
             binding.push(values);
             binding.push(saved.key.iter().cloned());
-            binding.push(current.values.iter().cloned());
+            binding.push(current.values.iter().filter(|_| tests_values).cloned());
         } else {
             let condition = if context.is_some() { "" } else { " IF NOT EXISTS" };
             parts.push(self.insert(&columns, condition));
@@ -174,14 +176,18 @@ impl<'a> UndoWrite<'a> {
         format!("INSERT INTO {table} ({names}) VALUES ({markers}){condition} USING EXPIRY ?")
     }
 
-    fn update(&self, columns: &[Column]) -> String {
+    fn update(&self, columns: &[Column], tests_values: bool) -> String {
         let equations = |columns: &[Column]| -> Vec<String> {
             columns.iter().map(|column| format!("{} = ?", quoted(&column.name))).collect()
         };
         let table = self.table.path();
         let assignments = equations(columns).join(", ");
         let key = self.table.key_relations(Scope::Rows);
-        let condition = equations(&self.codec.regular).join(" AND ");
+        let condition = if tests_values {
+            equations(&self.codec.regular).join(" AND ")
+        } else {
+            "EXISTS".to_owned()
+        };
         format!("UPDATE {table} USING EXPIRY ? SET {assignments} WHERE {key} IF {condition}")
     }
 }

@@ -155,6 +155,60 @@ fn a_later_edit_of_a_computed_value_stays() -> Result<()> {
 }
 
 #[test]
+fn a_script_can_undo_functions_and_arithmetic_of_constants() -> Result<()> {
+    let table = "CREATE TABLE app.t (k int PRIMARY KEY, b blob, n int, d double)";
+    let place = Place::single("undo-functions", &[table])?;
+    place.run("INSERT INTO app.t (k) VALUES (1)")?;
+    let mut shell = prompt(&place)?;
+    let update = |assignments| format!("UPDATE app.t SET {assignments} ALLOW FILTERING;");
+    let said = confirm(&mut shell, &update("b = text_as_blob('x'), n = 60 * 60"))?;
+    let select = "SELECT blob_as_text(b), n FROM app.t";
+    assert_eq!(place.rows(select)?, ["x | 3600"]);
+    place.run(&undo_command(&said)?)?;
+    assert_eq!(place.rows(select)?, ["null | null"]);
+
+    confirm(&mut shell, &update("d = 1 / 2 + 0.5"))?;
+    assert_eq!(place.rows("SELECT k FROM app.t WHERE d = 1 ALLOW FILTERING")?, ["1"]);
+    leave(shell)?;
+    place.finish()
+}
+
+#[test]
+fn a_value_above_the_limit_of_a_batch_is_written_to_a_row_of_nulls() -> Result<()> {
+    let table = "CREATE TABLE app.t (k int, c int, doc text, s text STATIC, PRIMARY KEY (k, c))";
+    let place = Place::single("undo-large", &[table])?;
+    let mut client = place.cluster.nodes()[0].client()?;
+    let large = "x".repeat(5 << 20);
+    client.run(&format!("INSERT INTO app.t (k, c, s) VALUES (1, 1, '{large}')"))?;
+    let filled = "SELECT count(doc) FROM app.t";
+    place.run("UPDATE app.t SET doc = s ALLOW FILTERING")?;
+    assert_eq!(place.rows(filled)?, ["1"]);
+
+    let mut shell = prompt(&place)?;
+    let undo = undo_command(&confirm(&mut shell, "DELETE doc FROM app.t ALLOW FILTERING;")?)?;
+    assert_eq!(place.rows(filled)?, ["0"]);
+    let said = confirm(&mut shell, &undo)?;
+    ensure!(said.contains("restored 1 row"), "{said}");
+    ensure!(client.rows("SELECT doc FROM app.t")?.texts("doc")? == [large.as_str()]);
+    leave(shell)?;
+    place.finish()
+}
+
+#[test]
+fn a_delete_at_a_prompt_reports_partitions_with_only_static_values() -> Result<()> {
+    let table = "CREATE TABLE app.t (k int, c int, v int, s int STATIC, PRIMARY KEY (k, c))";
+    let place = Place::single("undo-only-statics", &[table])?;
+    place.run("INSERT INTO app.t (k, s) VALUES (1, 1)")?;
+    let mut shell = prompt(&place)?;
+    for (s, rest) in [(1, "but the static columns keep their values"), (2, "so nothing")] {
+        let said = ask(&mut shell, &format!("DELETE FROM app.t WHERE s = {s} ALLOW FILTERING;"))?;
+        ensure!(said.contains(&format!("0 rows match, {rest}")), "{said}");
+    }
+    leave(shell)?;
+    place.finish()
+}
+
+#[test]
 fn the_first_value_of_an_emptied_row_stays_if_it_arrives_during_the_undo() -> Result<()> {
     let (place, tunnel) = tunneled("undo-first-value")?;
     let mut client = place.cluster.nodes()[0].client()?;

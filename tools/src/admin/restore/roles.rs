@@ -8,9 +8,6 @@ use super::super::warn;
 use super::selection::Selection;
 use super::{RestoreArgs, RestoreError, StoredRows};
 
-/// The most grants that a cluster can have.
-pub(super) const GRANTS_MAX: usize = 10_000;
-
 impl RestoreArgs {
     /// Reads the roles if they are to be restored, and checks that the cluster can have roles.
     /// Returns the argument of [`Self::send_roles`].
@@ -48,45 +45,29 @@ impl RestoreArgs {
         }
     }
 
-    /// Returns the `count` grants that are due, unless that could undo a REVOKE without consent.
+    /// Has the node execute the `GRANT` statements that are `due`, and prints each. It only lists
+    /// them if they could undo a REVOKE without consent.
     pub(super) fn finish_grants(
         &self,
         backup: &dyn StoredRows,
         selection: &Selection,
-        count: usize,
+        due: &[String],
     ) -> Result<(), RestoreError> {
-        if self.roles || backup.has_final_grants() {
-            return self.return_grants(backup, selection, count);
-        }
-        if count > 0 {
+        if !(due.is_empty() || self.roles || backup.has_final_grants()) {
             warn(&[format!(
-                "the restored tables lack {count} of their earlier grants, which may have been \
-                 revoked before the DROP. To return them all, run the same command with \
-                 --only-grants"
+                "the restored tables lack these earlier grants, which may have been revoked before \
+                 the DROP. Execute those that should apply:\n  {};",
+                due.join(";\n  ")
             )]);
+            return Ok(());
         }
-        Ok(())
-    }
-
-    /// Has the node return up to `count` grants that a DROP has ended, and prints each.
-    pub(super) fn return_grants(
-        &self,
-        backup: &dyn StoredRows,
-        selection: &Selection,
-        count: usize,
-    ) -> Result<(), RestoreError> {
         let (metadata, query) = (backup.metadata(), selection.query());
-        for number in 0..count {
+        for number in 0..due.len() {
             let answer =
                 Answer::post_bytes(&self.admin, "/api/restore/roles/grant", &query, &[], &metadata);
             let (ReturnedGrant { statement }, _) =
                 answer.map_err(RestoreError::Grants)?.read_as()?;
-            let Some(statement) = statement else {
-                if number == 0 {
-                    note("no grant is missing on a table that was dropped and restored");
-                }
-                break;
-            };
+            let Some(statement) = statement else { break };
             if number == 0 {
                 note("these grants have returned. REVOKE any that should no longer apply:");
             }

@@ -14,7 +14,6 @@ use super::super::throttle::Throttle;
 use super::super::warn;
 use super::occupied::merge_warnings;
 use super::progress::{Progress, ProgressFile};
-use super::roles::GRANTS_MAX;
 use super::selection::Selection;
 use super::{RestoreArgs, RestoreError, Source, StoredPiece, StoredRows};
 
@@ -36,10 +35,6 @@ impl RestoreArgs {
     ) -> Result<String, RestoreError> {
         let (keyspaces, stored) = (backup.keyspaces(), backup.tables());
         let selection = self.selection.resolve(&keyspaces, &stored);
-        if self.only_grants {
-            self.return_grants(backup, &selection, GRANTS_MAX)?;
-            return Ok(if self.admin.json { self.shown([].into_iter()) } else { String::new() });
-        }
         self.check_cut(backup, &selection)?;
         let roles = self.read_roles(backup)?;
         if self.dry_run {
@@ -118,7 +113,7 @@ impl RestoreArgs {
         let mut file = ProgressFile::lock(path);
         self.send(backup, progress, &mut file)?;
         // Until now, a missing grant has kept the application away from the unfinished table.
-        self.finish_grants(backup, selection, targets.grants_due)?;
+        self.finish_grants(backup, selection, &targets.grants_due)?;
         file.remove();
         let merged = progress.tables.iter().zip(&progress.rows).filter(|(_, rows)| **rows > 0);
         let merged = merged.map(|(table, _)| table).filter(is_foreign);

@@ -326,9 +326,10 @@ impl<'a> Planner<'a> {
             return Ok(obstacle);
         }
         if !self.args.drop_masks {
-            let why = "Starling has no column masks, so every role with SELECT would see the real \
-                       values; to accept that, add --drop-masks";
-            return Ok(Some(why.to_owned()));
+            return Ok(Some(format!(
+                "Starling has no column masks, so every role with SELECT would see the real \
+                 values; to accept that, import it with --table {name} --drop-masks"
+            )));
         }
         if self.source.has_unknown_role().await? {
             let why = "a certificate's role may read masked values; log in with --from-user";
