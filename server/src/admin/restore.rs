@@ -119,11 +119,7 @@ async fn begin(
                            `starling restore`\n";
             (StatusCode::CONFLICT, refusal).into_response()
         }
-        Ok(RestorePlan { tables, warnings, roles_missing, .. }) => {
-            let grants_due = match state.restore.due_grants(&stored, &selection) {
-                Ok(statements) => statements,
-                Err(error) => return refused(&error),
-            };
+        Ok(RestorePlan { tables, warnings, grants_due, roles_missing }) => {
             let names =
                 tables.iter().map(|it| format!("{}.{} into {}", it.keyspace, it.name, it.into));
             let effect = format!("ready to restore {}", names.collect::<Vec<_>>().join(", "));

@@ -39,18 +39,6 @@ struct ReturnedTables<'a> {
 }
 
 impl Restore {
-    /// Returns the `GRANT` statements that are due after [`Self::begin`].
-    ///
-    /// # Errors
-    /// [`RestoreError`], if the node is not ready.
-    pub fn due_grants(
-        &self,
-        stored: &ClusterMetadata,
-        selection: &Selection,
-    ) -> Result<Vec<String>, RestoreError> {
-        Ok(LostGrants::find(stored, selection, &self.snapshot()?.value).due_statements())
-    }
-
     /// Executes the next `GRANT` that is due after [`Self::begin`], and returns its text.
     ///
     /// # Errors
@@ -103,10 +91,6 @@ impl LostGrants {
             }
         }
         lost
-    }
-
-    pub(super) fn due_count(&self) -> usize {
-        self.due.len()
     }
 
     pub(super) fn due_statements(&self) -> Vec<String> {

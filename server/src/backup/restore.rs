@@ -78,8 +78,8 @@ pub struct RestorePlan {
     pub tables: Vec<RestoreTarget>,
     /// How the restored keyspaces and tables differ from those in the backup.
     pub warnings: Vec<String>,
-    /// How many grants [`Restore::return_grant`] would return.
-    pub grants_due: usize,
+    /// The `GRANT` statements that [`Restore::return_grant`] would execute.
+    pub grants_due: Vec<String>,
     /// How many roles of the backup, other than `admin`, the cluster lacks.
     pub roles_missing: usize,
 }
@@ -199,7 +199,7 @@ impl Restore {
         let is_missing =
             |name: &&String| *name != ADMIN && !now.value.access.roles.contains_key(*name);
         let roles_missing = stored.access.roles.keys().filter(is_missing).count();
-        Ok(RestorePlan { tables, warnings, grants_due: grants.due_count(), roles_missing })
+        Ok(RestorePlan { tables, warnings, grants_due: grants.due_statements(), roles_missing })
     }
 
     pub(super) fn snapshot(&self) -> Result<Arc<Snapshot>, RestoreError> {
