@@ -4,9 +4,13 @@
 //! replaced. `harness::manual::examples` lists the pages that have their own tests.
 
 mod benchmarks;
+mod change_schema;
 mod duckdb;
 mod java_and_go;
+mod project;
 mod secured;
+mod test_application;
+mod time_series;
 
 use std::fs;
 use std::process::Command;

@@ -37,6 +37,11 @@ pub const RUNNERS: &[(&str, &[&str], &str)] = &[
     ("docs/from-cassandra.md", &["rust"], "tests/long/readme.rs"),
     ("docs/how-to/change-conflict-mode.md", &["sh"], GENERAL),
     (
+        "docs/how-to/change-schema.md",
+        &["sh", "sql", "python"],
+        "tests/long/examples/change_schema.rs",
+    ),
+    (
         "docs/how-to/back-up-to-object-storage.md",
         &["sh", "ini", "yaml"],
         "tests/long/backup/objects/faults.rs",
@@ -55,6 +60,12 @@ pub const RUNNERS: &[(&str, &[&str], &str)] = &[
     ("docs/how-to/pipe-changes.md", &["flinksql"], "tests/long/change_sinks.rs"),
     ("docs/how-to/mirror-to-sqlite.md", &["sql", "python"], "tests/cluster/changes/mirror.rs"),
     ("docs/how-to/recover-from-0.1.5.md", &["sh"], "tests/cluster/released/erased.rs"),
+    (
+        "docs/how-to/test-application.md",
+        &["sh", "sql", "python"],
+        "tests/long/examples/test_application.rs",
+    ),
+    ("docs/how-to/time-series.md", &["sql", "python"], "tests/long/examples/time_series.rs"),
     ("docs/how-to/undo.md", &["sh", "sql"], "tests/cluster/undo/page.rs"),
     ("docs/performance.md", &["sh"], BENCHMARKS),
     ("docs/from-sql.md", &["sql"], "tests/cluster/sql.rs"),
