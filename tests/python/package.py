@@ -199,6 +199,18 @@ class Rows(unittest.TestCase):
             db.execute(f"ALTER TABLE {name} DROP note")
             self.assertEqual(carts.get("a"), Row(who="a", items={}, tags=set(), n=1, later=7))
 
+    def test_put_replaces_the_columns_that_the_table_has_now(self):
+        for mode in MODES:
+            name = create("k int PRIMARY KEY, a int, b int", mode)
+            table = db.table(name)
+            db.execute(f"ALTER TABLE {name} DROP b")
+            self.assertEqual(table.put(1, a=1), Row(k=1, a=1))
+            db.execute(f"ALTER TABLE {name} ADD later int")
+            db.execute(f"INSERT INTO {name} (k, later) VALUES (2, 7)")
+            context = None if mode == "lww" else db.table(name).read(2)[1]
+            table.put(2, a=2, context=context)
+            self.assertEqual(table.get(2), Row(k=2, a=2, later=None))
+
     def test_a_change_keeps_a_field_that_was_added_to_a_type(self):
         db.execute("CREATE TYPE pair (a int)")
         name = create("k int PRIMARY KEY, n int, pairs list<frozen<pair>>")

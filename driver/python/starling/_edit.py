@@ -5,7 +5,7 @@ and fields stay.
 """
 
 from collections import Counter
-from collections.abc import Callable, Hashable, Mapping
+from collections.abc import Callable, Hashable, Iterable, Mapping
 from dataclasses import dataclass, field
 from itertools import compress
 from operator import not_
@@ -43,6 +43,16 @@ class Assignments:
 
 def assigning(columns: Mapping[str, Any]) -> Callable[[Row], None]:
     return lambda row: vars(row).update(columns)
+
+
+def after_clearing(
+    columns: Iterable[str], function: Callable[[Row], object]
+) -> Callable[[Row], object]:
+    def edit(row: Row) -> object:
+        vars(row).update(dict.fromkeys(columns))
+        return function(row)
+
+    return edit
 
 
 def editable_row(schema: Schema, row: Row) -> Row:

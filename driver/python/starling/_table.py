@@ -17,7 +17,7 @@ from ._bulk import Prepared, read_all, write_all
 from ._calls import holding
 from ._changes import Page, follow, typed_page
 from ._commit import Commit, Plan
-from ._edit import Edit, assigning
+from ._edit import Edit, after_clearing, assigning
 from ._errors import Error, InvalidContext, InvalidRow, InvalidStatement, NotApplied
 from ._history import History, RowHistory
 from ._model import ClassModel, Editor
@@ -279,17 +279,20 @@ class BaseTable(Generic[R]):
         method: str,
         key: dict[str, Any],
         function: Editor,
-        assigned: Collection[str],
+        assigned: Collection[str] | None,
         context: str | None = None,
         create: bool = True,
     ) -> Any:
-        """Reads, edits and writes a row. The `assigned` columns are written even if unchanged."""
+        """Reads, edits and writes a row. The `assigned` columns are written even if unchanged.
+
+        With None, all columns that the read returns are assigned, and null before the edit.
+        """
         reader = self._reader
         self._refuse_view()
         covered = self._parse(context)
 
         def change(history: RowHistory | None, plan: Plan | None) -> Any:
-            options = self._options(method, assigned, plan)
+            options = self._options(method, assigned or (), plan)
             purpose = Purpose.WRITE if self._ttl is None or options.inserts else Purpose.RENEWAL
             read = partial(self._read, key, history, None, covered, create, purpose)
             read = partial(plan.read, reader, key) if plan else read
@@ -304,9 +307,13 @@ class BaseTable(Generic[R]):
             if context is not None and seen.context:
                 options.has_earlier_context = covered != seen.context
                 seen = seen._replace(context=covered)
-            edit, result = self._edit(method, key, seen, function, options)
+            editor = function
+            if assigned is None:
+                options.assigned = set(seen.schema.writable)
+                editor = after_clearing(options.assigned, function)
+            edit, result = self._edit(method, key, seen, editor, options)
             if options.inserts and context is None and seen.schema.mode == "siblings":
-                self._refuse_other_values(seen, edit, method, assigned)
+                self._refuse_other_values(seen, edit, method, options.assigned)
             store(reader, key, seen, history, edit, options)
             return result
 
@@ -460,8 +467,8 @@ class Table(BaseTable[Row]):
         `context=` is as in `TypedTable.put`, unless the table has a column of that name.
         """
         context = self._take_context(columns)
-        columns = dict.fromkeys(self._reader.schema.writable) | columns
-        return self._assign("put", self._bind(key), columns, context)
+        row: Row = self._change("put", self._bind(key), assigning(columns), None, context)
+        return row
 
 
 class TypedTable(BaseTable[T]):
