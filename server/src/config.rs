@@ -852,6 +852,14 @@ impl Config {
         if !(1..=65_535).contains(&self.cluster.partitions) {
             return refuse("cluster.partitions", "must be between 1 and 65535".to_owned());
         }
+        let ports = [
+            ("cql.port", self.cql.port),
+            ("internode.port", self.internode.port),
+            ("admin.port", self.admin.port),
+        ];
+        if let Some((key, _)) = ports.into_iter().find(|(_, port)| *port == 0) {
+            return refuse(key, "must be between 1 and 65535".to_owned());
+        }
         let is_plain = |it: char| it.is_ascii_alphanumeric() || ".-_".contains(it);
         if self.node.name.len() > 64 || !self.node.name.chars().all(is_plain) {
             let why = "must be at most 64 ASCII letters, digits, dots, hyphens or underscores";

@@ -141,6 +141,7 @@ fn a_validation_error_names_the_key() {
         (vec![("cluster.seeds", "::1")], "cluster.seeds"),
         (vec![("cluster.seeds", ":7000")], "cluster.seeds"),
         (vec![("cluster.partitions", "0")], "cluster.partitions"),
+        (vec![("cql.port", "0")], "cql.port"),
         (vec![("node.name", "a | b")], "node.name"),
         (vec![("listen.address", "0.0.0.0")], "listen.advertise"),
         (vec![("listen.address", "10.0.0.1")], "--insecure"),
