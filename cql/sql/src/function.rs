@@ -262,7 +262,7 @@ pub const FUNCTIONS: &[Function] = &[
         "conflicts",
         &[],
         &[form!(&[Column], ReturnType::List)],
-        "the concurrent values of a merge table's column that are not shown, newest first",
+        "the concurrent values of a merge table's column that SELECT omits, newest first",
     ),
     function!(
         FunctionId::Context,

@@ -49,7 +49,7 @@ fn retyping(table: &Table, old: &Column, kind: &CqlType) -> String {
     } else if is_castable(&old.ty, kind) {
         let advice = advice(table, old, (&new, kind), &format!("CAST({name} AS {kind})"));
         format!(
-            "{advice}; compare both columns first, because CAST alters a value that does not fit"
+            "{advice}; compare both columns first, because CAST can round a value"
         )
     } else {
         let advice = advice(table, old, (&new, kind), "EXPRESSION");
@@ -64,7 +64,7 @@ fn advice(table: &Table, old: &Column, (new, kind): (&Name, &CqlType), value: &s
     format!(
         "in `starling shell`, run `ALTER TABLE {table} ADD {new} {kind}`, then `UPDATE {table} SET \
          {new} = {value} ALLOW FILTERING`, and after it has succeeded `ALTER TABLE {table} \
-         DROP {}`",
+         DROP {}`; if clients write the table meanwhile, follow docs/how-to/change-schema.md",
         Name::new(&old.name)
     )
 }
