@@ -126,6 +126,32 @@ class Expiry(unittest.TestCase):
             sessions.update(1, hits=3)
             self.assertEqual((sessions.get(1).tags, seconds_left(name)), ({1, 2}, wanted))
 
+    def test_merging_siblings_keeps_the_expiry_of_a_value_on_which_they_agree(self):
+        name = create(SESSION)
+        tables = db.table(name, hits=max), db.table(name, Visits, hits=max)
+        cases = itertools.product(tables, [0, 5000], [None, 0, 2000], [assign(), assign(hits=3)])
+        for key, (table, longest, ttl, edit) in enumerate(cases):
+            if ttl == 0 and longest:  # That is a renewal.
+                continue
+            db.execute(f"INSERT INTO {name} (k, user) VALUES (?, 'ann') USING TTL 1000", [key])
+            context = bytes.fromhex(table.read(key)[1])
+            for values in [1000, 1], [longest, 2]:
+                cql = f"UPDATE {name} USING CONTEXT ? AND TTL ? SET hits = ? WHERE k = ?"
+                db.execute(cql, [context, *values, key])
+            hits = table.change(key, edit, ttl=ttl).hits
+            rows = db.execute(f"SELECT user, ttl(user) AS left FROM {name} WHERE k = ?", [key])
+            found = {(row.user, row.left and round(row.left, -3)) for row in rows}
+            self.assertEqual((found, table.get(key).hits), ({("ann", 1000)}, hits), (longest, ttl))
+
+    def test_merged_siblings_expire_as_a_whole_with_the_last_of_them(self):
+        for ttls in [3000, 1000], [1000, 3000]:
+            name = create(SESSION)
+            insert = f"INSERT INTO {name} (k, user, hits) VALUES (1, 'ann', ?) USING TTL ?"
+            for values in enumerate(ttls):
+                db.execute(insert, values)
+            db.table(name, hits=max).update(1, tags={1})
+            self.assertEqual(seconds_left(name), 3000)
+
     def test_an_update_with_ttl_merges_permanent_siblings(self):
         for causal in False, True:
             name = create(SESSION)

@@ -49,16 +49,14 @@ class Options:
 
     def renewal_ms(self, seen: StoredRow) -> float | None:
         """Returns the expiry with which the whole row must be written again, if there is one."""
-        if self.inserts or not seen.versions:
+        if self.inserts or self.ttl is None or not seen.versions:
             return None
         expiry_ms = max(seen.expiries_ms)
-        if self.ttl is not None:
-            expiry_ms = max(expiry_ms, self.deadline_ms(seen))
-            # Another client has just renewed the row, and its next renewal could undo a plain edit.
-            if seen.schema.mode == "merge" and expiry_ms < self.deadline_ms(seen) + CLOCK_SKEW_MS:
-                return expiry_ms
-        # Even without `ttl`, siblings that expire at different times need one common expiry.
-        return expiry_ms if expiry_ms > min(seen.expiries_ms) else None
+        deadline_ms = self.deadline_ms(seen)
+        # Another client has just renewed the row, and its next renewal could undo a plain edit.
+        if seen.schema.mode == "merge" and expiry_ms < deadline_ms + CLOCK_SKEW_MS:
+            return max(expiry_ms, deadline_ms)
+        return deadline_ms if deadline_ms > expiry_ms else None
 
     def deadline_ms(self, seen: StoredRow) -> float:
         return seen.now_ms + 1000 * self.ttl if self.ttl else math.inf
@@ -77,10 +75,8 @@ def store(
     _refuse_if_incomplete(seen, edit, options)
     changes = edit.assignments(options.assigned | _disputed(reader, edit, seen))
     is_edited = bool(options.inserts or options.assigned or edit.columns)
-    is_permanent = math.inf in seen.expiries_ms
     renewal_ms = options.renewal_ms(seen)
-    # A permanent sibling makes the merged row permanent, so that `ttl` is only for the edit.
-    if renewal_ms is not None and not (is_permanent and options.ttl and is_edited):
+    if renewal_ms is not None:
         until = Lifetime.until(renewal_ms)
         if schema.mode == "siblings" or options.planned is not None:
             return new_write(until).insert(edit, schema.writable)
@@ -93,6 +89,8 @@ def store(
     if options.is_typed and not is_edited:
         return
     lifetime = None if options.ttl is None else Lifetime.of_ttl(options.ttl)
+    # A permanent sibling makes the merged row permanent, so that `ttl` is only for the edit.
+    is_permanent = math.inf in seen.expiries_ms
     has_own_ttl = options.inserts or not seen.versions or (is_permanent and bool(options.ttl))
     if not has_own_ttl:
         lifetime = Lifetime.until(max(seen.expiries_ms))
