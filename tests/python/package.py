@@ -208,7 +208,9 @@ class Rows(unittest.TestCase):
             db.execute(f"ALTER TABLE {name} ADD later int")
             db.execute(f"INSERT INTO {name} (k, later) VALUES (2, 7)")
             context = None if mode == "lww" else db.table(name).read(2)[1]
-            table.put(2, a=2, context=context)
+            # The read of `put` then finds the schema old, and loads it again.
+            with mock.patch("starling._reader.SCHEMA_AGE_MAX_S", 0):
+                table.put(2, a=2, context=context)
             self.assertEqual(table.get(2), Row(k=2, a=2, later=None))
 
     def test_a_change_keeps_a_field_that_was_added_to_a_type(self):

@@ -67,6 +67,17 @@ class Edits(unittest.TestCase):
         self.assertEqual(carts.get("a").tags, {"tea", "milk"})
         self.assertRaises(starling.Conflict, carts.put, "a", tags={"milk"})
 
+    def test_the_advice_of_a_refused_put_works_where_a_context_does_not(self):
+        name = create("k int PRIMARY KEY, context text, n int")
+        for key, causal in enumerate([False, True]):
+            for number in 1, 2:
+                db.execute(f"INSERT INTO {name} (k, context, n) VALUES (?, 'a', ?)", [key, number])
+            table = db.table(name).using(causal=causal)
+            with self.assertRaisesRegex(starling.Conflict, r"lose: overwrite them with update\(\)"):
+                table.put(key, n=3)
+            table.update(key, context=None, n=3)
+            self.assertEqual([(row.context, row.n) for row in table.versions(key)], [(None, 3)])
+
     def test_update_takes_a_context_unless_a_column_has_that_name(self):
         for mode in CAUSAL_MODES:
             carts = db.table(create(mode=mode), note=joined)

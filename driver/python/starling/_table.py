@@ -378,10 +378,8 @@ class BaseTable(Generic[R]):
         if columns := [column for column in differing if column in assigned]:
             problem = (
                 f"exists with other values in {quoted(columns)}, which {method}() would lose: "
-                "edit it with change()"
+                "overwrite them with update(), or edit the row with change()"
             )
-            if not seen.schema.is_conditional_only:
-                problem += ", or pass the context of read() to put()"
             raise self._reader.conflict(seen.versions, columns, problem)
 
     def _bind(self, key: Any) -> dict[str, Any]:
