@@ -10,7 +10,7 @@
 //! - Otherwise the file is refused, and the error names the option for each candidate.
 //!
 //! The formats of PostgreSQL and MySQL fit too many files to be chosen. They only make a file
-//! ambiguous, and so does their null.
+//! ambiguous, and so does their null, unless the NULL option names it.
 //!
 //! A regular file is examined completely before its first row is written. A pipe can be read only
 //! once, so there each record is judged by the records up to it.
@@ -40,6 +40,7 @@ pub(super) struct Detector {
     /// The dialects that remain possible, but are no longer followed, because they end some record
     /// at another place than the candidates do.
     diverged: Vec<Style>,
+    /// Whether some record has a backslash outside its null markers.
     has_backslash: bool,
     /// Whether COPY TO would have written all records exactly so.
     is_export: bool,
@@ -76,6 +77,8 @@ struct Reading {
     fit: Fit,
     /// A digest of the values.
     values: u64,
+    /// How many of the record's backslashes belong to null markers.
+    null_backslashes: usize,
 }
 
 /// How well a record fits a dialect, from best to worst.
@@ -114,7 +117,7 @@ impl Detector {
     }
 
     /// Examines the rest of a regular file, and returns to the current position. Returns `None` if
-    /// the file has no backslash, because all dialects then read it alike.
+    /// the file has no backslash outside null markers, because it is then plain CSV.
     pub(super) async fn of_file(
         mut self,
         input: &mut Input,
@@ -209,7 +212,9 @@ impl Detector {
         let Some(best) = best else { return Ok(None) };
         let text = input.ahead(best.len);
         self.is_export &= is_export || best.fit == Fit::Malformed;
-        let has_backslash = text.contains(&b'\\');
+        // The first candidate decides what is null, because it reads the record if none is chosen.
+        let first = readings.first().filter(|first| first.len == best.len);
+        let has_backslash = backslashes(text) > first.map_or(0, |first| first.null_backslashes);
         self.has_backslash |= has_backslash;
         for one in readings.iter().filter(|_| has_backslash && best.fit != Fit::Malformed) {
             for other in readings.iter().filter(|other| other.values != one.values) {
@@ -312,8 +317,14 @@ impl Candidate {
                 None => fit = Fit::Malformed,
             }
         }
-        Reading { style: self.style(), len, fit, values: values.finish() }
+        let nulls = fields.iter().filter(|field| field.is_marker(&self.layout.dialect().null));
+        let null_backslashes = nulls.map(|field| backslashes(&field.bytes)).sum();
+        Reading { style: self.style(), len, fit, values: values.finish(), null_backslashes }
     }
+}
+
+fn backslashes(text: &[u8]) -> usize {
+    text.split(|byte| *byte == b'\\').count() - 1
 }
 
 fn digest(value: &impl std::hash::Hash) -> u64 {

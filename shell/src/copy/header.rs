@@ -51,6 +51,12 @@ pub(crate) enum HeaderError {
     )]
     Ambiguous,
     #[error(
+        "this line may be a row, but a later one looks like a header: use WITH HEADER = true AND \
+         SKIPROWS = {lines} to import only the lines below that one, or HEADER = false AND \
+         SKIPROWS = 1 to skip only the first line"
+    )]
+    RowAbove { lines: u64 },
+    #[error(
         "the header has column {column} in another place than the command: omit the column list \
          to follow the header, or use WITH HEADER = false AND SKIPROWS = {lines} to follow the list"
     )]
@@ -93,6 +99,9 @@ pub(super) async fn layout(
     if let Some(place) = place {
         let line = &reading.lines[place];
         layout = search.layout_of(reading, place, input)?;
+        if copy.options.has_header {
+            search.check_titles(line, &layout, input)?;
+        }
         (header, lines) = (Some(line), &reading.lines[place + 1..]);
         // A user who counts the titles also counts the blank lines among them.
         let counted = number(line, input) - u64::from(copy.options.has_header);
@@ -324,6 +333,23 @@ impl Search<'_> {
             Some(column) => Err(refused(HeaderError::Reordered { column, lines: place + 1 })),
             None => Ok(layout),
         }
+    }
+
+    /// Refuses a line above the header that may be a row, unless SKIPROWS covers it. A first line
+    /// with a single value is a title.
+    fn check_titles(&self, header: &Line, layout: &Layout, input: &Input) -> Result<(), CopyError> {
+        let covered = usize::try_from(self.copy.options.skip_rows).unwrap_or(usize::MAX);
+        let may_be_row = |(place, line): &(usize, &Line)| {
+            let values = line.fields.iter().filter(|field| !field.bytes.is_empty()).count();
+            let is_title = *place == 0 && values == 1;
+            line.start < header.start && !is_title && (line.is_row || layout.is_row(&line.fields))
+        };
+        // Under another delimiter, the header may be part of a row's text.
+        let mut lines =
+            self.readings.iter().flat_map(|reading| reading.lines.iter().enumerate().skip(covered));
+        let Some((_, row)) = lines.find(may_be_row) else { return Ok(()) };
+        let why = HeaderError::RowAbove { lines: number(header, input) - 1 };
+        Err(refusal(input, number(row, input), why))
     }
 
     /// Describes a name in a header that the table lacks.

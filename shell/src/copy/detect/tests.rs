@@ -8,12 +8,23 @@ use crate::copy::form::Direction;
 
 /// Reads records of a number and a text. Returns the texts and the remarks, or the error.
 async fn read(file: &str, is_pipe: bool) -> Result<(Vec<String>, String), String> {
+    read_with_null(file, is_pipe, None).await
+}
+
+/// Like [`read`], with a value for the NULL option. A null is returned as an empty text.
+async fn read_with_null(
+    file: &str,
+    is_pipe: bool,
+    null: Option<&str>,
+) -> Result<(Vec<String>, String), String> {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("t.csv");
     std::fs::write(&path, file).unwrap();
     let table = example::of(&[("k".to_owned(), "int"), ("v".to_owned(), "text")]);
     let tab = file.starts_with("1\t").then(|| ("DELIMITER".to_owned(), "\t".to_owned()));
-    let options = Options::new(Direction::From, None, Vec::from_iter(tab)).unwrap();
+    let null = null.map(|marker| ("NULL".to_owned(), marker.to_owned()));
+    let given = tab.into_iter().chain(null).collect();
+    let options = Options::new(Direction::From, None, given).unwrap();
     let plain = Layout::new(&options, table.columns);
     let mut input = Input::of_file(&path).unwrap();
     let mut layout = plain.clone();
@@ -94,6 +105,25 @@ async fn any_other_ambiguous_file_is_refused_with_its_possible_dialects() {
             assert!(possible.iter().all(|name| error.contains(name)), "{error}");
             assert!(error.contains("line 2") && !error.contains(impossible), "{error}");
         }
+    }
+}
+
+#[tokio::test]
+async fn the_given_null_marker_is_not_ambiguous() {
+    for is_pipe in [false, true] {
+        for (file, wanted) in [
+            ("\"1\",\\N\n2,\"b\"\n", ["", "b"]),
+            ("1,\"a\"\r\n\"2\",\\N\r\n", ["a", ""]),
+            ("1\t\"a\"\n\"2\"\t\\N\n", ["a", ""]),
+            ("\"1\",\\N\r2,\"b,c\"\r", ["", "b,c"]),
+        ] {
+            let (texts, remarks) = read_with_null(file, is_pipe, Some("\\N")).await.unwrap();
+            assert_eq!(texts, wanted, "{file:?}");
+            assert_eq!(remarks, "", "{file:?}");
+        }
+        let file = "\"1\",\\N\n2,a\\\\b\n";
+        let error = read_with_null(file, is_pipe, Some("\\N")).await.unwrap_err();
+        assert!(error.contains("line 2") && error.contains("'rfc4180'"), "{error}");
     }
 }
 

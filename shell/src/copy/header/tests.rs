@@ -60,7 +60,7 @@ async fn ordinary_files_give_the_rows_of_a_clean_one() {
         (&any, "name,city,,\nann,Oslo,,\nbo,Rio,,\n"),
         (&any, "name, \"city\"\nann, \"Oslo\"\nbo, Rio\n"),
         (&any, "name, city\nann,\"Oslo\"\nbo, Rio\n"),
-        (&[HEADED, LISTED], "Name\nCustomers, 2026;\n;\nname;city\nann;Oslo\nbo;Rio\n"),
+        (&[HEADED, LISTED], "Name;\nCustomers, all, 2026\n;\nname;city\nann;Oslo\nbo;Rio\n"),
         (&[LISTED], "Customer;Town\nann;Oslo\nbo;Rio\n"),
         (&[LISTED], ",Customer,Town\n0,ann,Oslo\n1,bo,Rio\n"),
         (&["@", "@ WITH HEADER = false"], "ann;Oslo\nbo;Rio\n"),
@@ -127,6 +127,29 @@ async fn doubtful_files_are_refused_and_options_win() {
         let said = import(columns, command, text).await;
         assert!(said.contains(wanted), "{command} {text:?}: {said}");
     }
+}
+
+#[tokio::test]
+async fn a_row_above_the_header_is_skipped_only_by_skiprows() {
+    for (text, line, lines) in [
+        ("Key,Text\nann,Oslo\nname,city\nbo,Rio\n", 1, 2),
+        ("Title\n\nann,\nname,city\nbo,Rio\n", 3, 3),
+        ("Title\nann,Oslo\nname;city\nbo;Rio\n", 2, 2),
+    ] {
+        for command in [HEADED, LISTED] {
+            let said = import(TEXTS, command, text).await;
+            let option = format!("AND SKIPROWS = {lines}");
+            assert!(said.contains(&format!("line {line}: this line may be a row")), "{said}");
+            assert!(said.contains(&format!("HEADER = true {option}")), "{said}");
+            let rows = import(TEXTS, &format!("{command} {option}"), text).await;
+            assert_eq!(rows, "name='bo' city='Rio'", "{command} {text:?}");
+        }
+    }
+    let text = "Key,Text\nann,Oslo\nname,city\n";
+    let said = import(TEXTS, "(name, city) @", text).await;
+    assert!(said.contains("line 3: this line may be a header or a row"), "{said}");
+    let rows = import(TEXTS, "(name, city) @ WITH HEADER = false AND SKIPROWS = 1", text).await;
+    assert_eq!(rows, "name='ann' city='Oslo' name='name' city='city'");
 }
 
 #[tokio::test]
