@@ -20,6 +20,8 @@ use super::{AdminArgs, DEFAULT_HOST};
 const INTERNODE_PORT: u16 = 7000;
 /// The request timeout. A metadata change can take up to ten seconds on the node.
 const LIMIT: Duration = Duration::from_secs(30);
+/// The additional time for each table, which the node creates with a metadata change of its own.
+const TABLE_LIMIT: Duration = Duration::from_secs(2);
 /// The delay between retries.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 /// A longer body may still be on its way when the node refuses the request.
@@ -100,15 +102,25 @@ impl Answer {
         args: &AdminArgs,
         path: &str,
         query: &[(&str, String)],
-        headers: &[(&str, &str)],
         body: &[u8],
     ) -> Result<Self, AdminError> {
         Self::request(args, path, LIMIT, |client, url| {
-            let mut request = client.post(url).query(query);
-            for (name, value) in headers {
-                request = request.header(*name, *value);
-            }
-            request.body(body.to_vec())
+            client.post(url).query(query).body(body.to_vec())
+        })
+    }
+
+    /// Like [`Self::post_bytes`], with a header, for a request that creates up to `tables` tables.
+    pub(super) fn post_schema(
+        args: &AdminArgs,
+        path: &str,
+        query: &[(&str, String)],
+        (name, value): (&str, &str),
+        body: &[u8],
+        tables: usize,
+    ) -> Result<Self, AdminError> {
+        let limit = LIMIT + TABLE_LIMIT * u32::try_from(tables).unwrap_or(u32::MAX);
+        Self::request(args, path, limit, |client, url| {
+            client.post(url).query(query).header(name, value).body(body.to_vec())
         })
     }
 
@@ -374,7 +386,7 @@ mod tests {
     fn a_refusal_is_reported_although_it_has_cut_off_a_long_body() {
         let post = |answer, bytes| {
             let args = node_after_closing(1, answer);
-            Answer::post_bytes(&args, "/", &[], &[], &vec![0; bytes]).err().unwrap()
+            Answer::post_bytes(&args, "/", &[], &vec![0; bytes]).err().unwrap()
         };
         let forbidden = "HTTP/1.1 403 Forbidden\r\ncontent-length: 2\r\n\r\nno";
         let error = post(forbidden, 1 << 20);

@@ -48,9 +48,7 @@ fn retyping(table: &Table, old: &Column, kind: &CqlType) -> String {
         advice(table, old, (&new, kind), &name.to_string())
     } else if is_castable(&old.ty, kind) {
         let advice = advice(table, old, (&new, kind), &format!("CAST({name} AS {kind})"));
-        format!(
-            "{advice}; compare both columns first, because CAST can round a value"
-        )
+        format!("{advice}; compare both columns first, because CAST can round a value")
     } else {
         let advice = advice(table, old, (&new, kind), "EXPRESSION");
         format!("{advice}; EXPRESSION must convert {name}, because CAST cannot")

@@ -99,7 +99,7 @@ fn start(
         body = json!([body, key]);
     }
     let (path, body) = ("/api/backup/export/upload", body.to_string());
-    retry(PATIENCE, || Answer::post_bytes(admin, path, &query, &[], body.as_bytes())).map(drop)
+    retry(PATIENCE, || Answer::post_bytes(admin, path, &query, body.as_bytes())).map(drop)
 }
 
 /// Waits until all nodes have uploaded their parts. A node that has finished may then restart.

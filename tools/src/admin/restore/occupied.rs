@@ -25,7 +25,7 @@ impl RestoreArgs {
         noted: Option<&Progress>,
     ) -> Result<(), RestoreError> {
         let (path, query) = ("/api/restore/tables/check", selection.query());
-        let answer = match Answer::post_bytes(&self.admin, path, &query, &[], &backup.metadata()) {
+        let answer = match Answer::post_bytes(&self.admin, path, &query, &backup.metadata()) {
             // The targets are checked again before any row is sent.
             // A node without this route has no transactions.
             Err(AdminError::Refused { message, .. }) if message.starts_with("404") => return Ok(()),

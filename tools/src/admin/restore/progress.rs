@@ -89,7 +89,7 @@ impl Progress {
         for to in &self.tables {
             // The node refuses an empty chunk for a table epoch that has ended.
             let query = [("table", to.table.to_string()), ("epoch", to.epoch.to_string())];
-            match Answer::post_bytes(admin, "/api/restore/rows", &query, &[], &[]) {
+            match Answer::post_bytes(admin, "/api/restore/rows", &query, &[]) {
                 Err(AdminError::Refused { .. }) => return Ok(false),
                 answer => drop(answer?),
             }

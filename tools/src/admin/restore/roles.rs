@@ -21,7 +21,7 @@ impl RestoreArgs {
         } else if self.roles {
             let metadata = backup.metadata_with_passwords()?;
             if !self.dry_run {
-                Answer::post_bytes(&self.admin, "/api/restore/roles/check", &[], &[], &[])?;
+                Answer::post_bytes(&self.admin, "/api/restore/roles/check", &[], &[])?;
             }
             return Ok(Some(metadata));
         }
@@ -64,7 +64,7 @@ impl RestoreArgs {
         let (metadata, query) = (backup.metadata(), selection.query());
         for number in 0..due.len() {
             let answer =
-                Answer::post_bytes(&self.admin, "/api/restore/roles/grant", &query, &[], &metadata);
+                Answer::post_bytes(&self.admin, "/api/restore/roles/grant", &query, &metadata);
             let (ReturnedGrant { statement }, _) =
                 answer.map_err(RestoreError::Grants)?.read_as()?;
             let Some(statement) = statement else { break };
@@ -84,7 +84,7 @@ impl RestoreArgs {
     ) -> Result<(), RestoreError> {
         let Some(metadata) = metadata else { return Ok(()) };
         let query = selection.query();
-        let answer = Answer::post_bytes(&self.admin, "/api/restore/roles", &query, &[], metadata)?;
+        let answer = Answer::post_bytes(&self.admin, "/api/restore/roles", &query, metadata)?;
         let (RolesReport { roles, warnings }, _) = answer.read_as()?;
         warn(&warnings);
         note(&format!("restored {}", counted(roles.len())));

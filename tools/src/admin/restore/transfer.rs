@@ -141,12 +141,13 @@ impl RestoreArgs {
     ) -> Result<RestoreTargets, RestoreError> {
         let mut query = vec![("taken_us", backup.taken_us().to_string())];
         query.extend(selection.query());
-        let answer = Answer::post_bytes(
+        let answer = Answer::post_schema(
             &self.admin,
             "/api/restore/tables",
             &query,
-            &[RENUMBERS],
+            RENUMBERS,
             &backup.metadata(),
+            backup.tables().len(),
         )?;
         Ok(answer.read_as()?.0)
     }
@@ -185,7 +186,7 @@ impl RestoreArgs {
     fn send_piece(&self, to: &RestoreTarget, taken_us: i64, rows: &[u8]) -> Result<(), AdminError> {
         let mut query = vec![("table", to.table.to_string()), ("epoch", to.epoch.to_string())];
         query.extend(to.lives_on.then(|| ("taken_us", taken_us.to_string())));
-        let send = || Answer::post_bytes(&self.admin, "/api/restore/rows", &query, &[], rows);
+        let send = || Answer::post_bytes(&self.admin, "/api/restore/rows", &query, rows);
         retry(PATIENCE, send).map(drop)
     }
 
