@@ -278,6 +278,39 @@ class PutMany(unittest.TestCase):
 
 
 class Reads(unittest.TestCase):
+    def test_get_many_and_follow_find_the_rows_of_any_key(self):
+        literals = {
+            "int": [*range(250)],
+            "float": ["19.99", "-0.0", "0.0", "NaN"],
+            "decimal": ["1.50", "2e3"],
+            "time": ["'01:02:03.000000004'", "'01:02:03.000000005'"],
+            "timestamp": ["-1", "1700000000123"],
+            "date": ["'1969-12-31'", "'2026-01-01'"],
+            "inet": ["'::ffff:1.2.3.5'", "'0:0:0:0:0:0:0:1'", "'1.2.3.4'"],
+            "blob": ["0x00", "0x0000"],
+            "frozen<set<decimal>>": ["{2.0, 1}", "{}"],
+            "frozen<map<text, time>>": ["{'a': '01:02:03'}", "{'b': '01:02:03.000000004'}"],
+            "frozen<tuple<int, text>>": ["(1, null)", "(1, 'a')"],
+        }
+        for (kind, values), key in itertools.product(literals.items(), ["(p, k)", "p, k"]):
+            with self.subTest(kind=kind, key=key):
+                name = create(f"p int, k {kind}, n int, PRIMARY KEY ({key})", "merge")
+                table = db.table(name)
+                position = next(table.follow()).position
+                for n, value in enumerate(values):
+                    db.execute(f"INSERT INTO {name} (p, k, n) VALUES (1, {value}, {n})")
+                rows = sorted(table.find(), key=lambda row: row.n)
+                self.assertEqual(len(rows), len(values))
+                found = table.get_many((row.p, row.k) for row in rows)
+                self.assertEqual([row.n for row in found], [*range(len(values))])
+                followed = set()
+                for page in itertools.islice(table.follow(position), 100):
+                    self.assertEqual(page.deleted, [])
+                    followed |= {row.n for row in page.rows}
+                    if len(followed) == len(values):
+                        break
+                self.assertEqual(followed, {*range(len(values))})
+
     def test_get_many_returns_what_get_does_in_the_order_of_the_keys(self):
         keys = [(n * 7 % 5, n % 9) for n in range(60)]
         for mode in MODES:

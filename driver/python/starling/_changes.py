@@ -6,14 +6,13 @@ Invariant: a page carries a new position only when all rows before that position
 """
 
 from collections.abc import Generator, Iterator
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import cached_property
 from itertools import islice
 from typing import Any, Generic
 
-from ._calls import Call, sleep
+from ._calls import sleep
 from ._errors import InvalidRow, NotApplied, PositionLost
 from ._reader import Reader
 from ._requests import PAGE_ROWS, QUORUM_LEVELS, Request, is_invalid, log
@@ -22,7 +21,6 @@ from ._values import R, Row
 
 IDLE_PAUSE_S = 0.1
 RETRY_FOR_S = 300
-CONCURRENT_READS = 16
 
 
 @dataclass
@@ -124,13 +122,12 @@ def _read_events(
         last = yield from _scan(reader, partition, first)
         yield last
     page = Page(reader, position)
-    with ThreadPoolExecutor(CONCURRENT_READS) as pool, Call() as call:
-        rows = pool.map(lambda key: call.run(reader.read, key, RETRY_FOR_S), keys.values())
-        for key, row in zip(keys.values(), rows, strict=True):
-            if row.versions:
-                page.versions.append(row.versions)
-            else:
-                page.deleted.append(tuple(key.values()))
+    rows = reader.read_many([*keys.values()], RETRY_FOR_S)
+    for key, versions in zip(keys.values(), rows, strict=True):
+        if versions:
+            page.versions.append(versions)
+        else:
+            page.deleted.append(tuple(key.values()))
     return page
 
 

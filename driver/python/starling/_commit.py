@@ -223,8 +223,9 @@ def _checks(key: dict[str, Any], seen: StoredRow) -> list[Request]:
         return [Request(cql + "NOT EXISTS", [*key.values()])]
     terms = []
     values: list[Any] = []
+    writable = set(schema.writable)
     for at, column in enumerate(schema.types):
-        if column in schema.writable:
+        if column in writable:
             # A condition must hold for every sibling. Static columns without a row are null.
             cells = [sibling[at] for sibling in seen.siblings] or [None]
             distinct = {serialized(schema.kinds[column], cell): cell for cell in cells}

@@ -4,7 +4,7 @@ import json
 import math
 import re
 import time
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Hashable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from copy import copy
 from dataclasses import dataclass
@@ -12,6 +12,7 @@ from enum import Enum, auto
 from itertools import chain, groupby, islice, zip_longest
 from typing import Any, NamedTuple
 
+from ._bulk import read_all
 from ._errors import Conflict, InvalidRow, NotApplied
 from ._model import ClassModel, Model
 from ._requests import (
@@ -28,6 +29,7 @@ from ._serialized import fields, serialized
 from ._values import CausalSet, Row, Rule, newest, union
 
 SCHEMA_AGE_MAX_S = 10
+IN_KEYS_MAX = 100
 
 _STAND_INS = re.compile(r"\d+ replicas?, \d+ stand-in")
 # How to select the extras that are not a plain call of a function.
@@ -112,6 +114,35 @@ class Reader:
 
     def read(self, key: dict[str, Any], retry_for: float = 0, **options: Any) -> StoredRow:
         return next(self.select(key, retry_for, **options))
+
+    def read_many(self, keys: Sequence[dict[str, Any]], retry_for: float = 0) -> list[list[Row]]:
+        """Returns each row's versions. Keys that differ only in the last column share a request."""
+        schema = self.schema
+        *first, last = schema.key
+        groups: dict[Hashable, list[dict[str, Any]]] = {}
+        for key in keys:
+            groups.setdefault(schema.row_id({c: key[c] for c in first}), []).append(key)
+
+        def read(chunk: list[dict[str, Any]]) -> list[list[Row]]:
+            if len(chunk) == 1:  # A read by key costs the node less than IN.
+                versions = self.read(chunk[0], retry_for).versions
+                return [versions] if versions else []
+            equal = {column: chunk[0][column] for column in first}
+            clauses = f"{' AND' if first else 'WHERE'} {quote(last)} IN ?"
+            values = [[key[last] for key in chunk]]
+            rows = self.select(equal, retry_for, clauses=clauses, values=values)
+            return [row.versions for row in rows if row.versions]
+
+        chunks = (
+            group[at : at + IN_KEYS_MAX]
+            for group in groups.values()
+            for at in range(0, len(group), IN_KEYS_MAX)
+        )
+        found = {
+            schema.row_id({column: versions[0][column] for column in schema.key}): versions
+            for versions in chain.from_iterable(read_all(chunks, read))
+        }
+        return [found.get(schema.row_id(key), []) for key in keys]
 
     def read_sloppily(self, key: dict[str, Any], **options: Any) -> StoredRow:
         """Reads at the client's level, or else any replica, or else nothing and no context."""

@@ -31,7 +31,6 @@ TO_DRIVER: dict[Any, Callable[[Any], Any]] = {
 
 def serialized(kind: Any, value: Any, is_key: bool = False) -> Hashable:
     """Returns the bytes of a value's parts. `is_key` compares like set elements and map keys."""
-    value = stored(value)
     if value is None:
         return None
     try:
@@ -41,6 +40,7 @@ def serialized(kind: Any, value: Any, is_key: bool = False) -> Hashable:
             if convert := TO_DRIVER.get(kind):
                 value = convert(value)
             return bytes(kind.serialize(value, PROTOCOL_VERSION))
+        value = stored(value)
         if issubclass(kind, cqltypes.TupleType):
             parts = zip(kind.subtypes, fields(kind, value), strict=True)
             return tuple(serialized(of_part, part, is_key) for of_part, part in parts)

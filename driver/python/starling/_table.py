@@ -95,10 +95,15 @@ class BaseTable(Generic[R]):
         return self._reader.merged(versions) if versions else None
 
     def get_many(self, keys: Iterable[Any], /) -> list[R | None]:
-        """Calls `get` for a few keys at a time, and returns the results in their order."""
+        """Returns the result of `get` for each key, in their order."""
         if isinstance(keys, str | bytes):
             raise TypeError(f"get_many() takes a list of keys, not {type(keys).__name__}")
-        return read_all(keys, self.get)
+        reader = self._reader
+        is_serial = self._client.consistency.endswith("SERIAL")
+        if self._is_sloppy or self._history or is_serial or reader.schema.is_static:
+            return read_all(keys, self.get)
+        rows = reader.read_many([*map(self._bind, keys)])
+        return [reader.merged(versions) if versions else None for versions in rows]
 
     def read(
         self, key: Any, *, sloppy: bool | None = None, context: str | None = None
