@@ -96,8 +96,9 @@ pub enum TableError {
     #[error("column {column} has type {kind}, which COPY does not support")]
     Kind { column: String, kind: String },
     #[error(
-        "{CONDITION_NEEDED}, so nothing was written: first run ALTER TABLE {table} WITH \
-         conditional_only = false"
+        "{CONDITION_NEEDED}, so nothing was written: stop the table's writers, run ALTER TABLE \
+         {table} WITH conditional_only = false, and try again. Set the option to true again before \
+         you start the writers"
     )]
     ConditionalOnly { table: String },
     #[error(transparent)]

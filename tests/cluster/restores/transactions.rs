@@ -121,10 +121,14 @@ fn a_conditional_only_table_is_restored_only_while_it_is_empty() -> Result<()> {
     ])?;
     let alter = "ALTER TABLE app.accounts WITH conditional_only = false";
     let said = operator.run(&cluster, &merge, 1)?;
-    ensure!(said.contains(alter), "{said}");
+    ensure!(said.contains(&format!("stop the table's writers, run {alter}")), "{said}");
+    ensure!(said.contains("Set the option to true again"), "{said}");
+    let said = operator.run(&cluster, &format!("{merge} --dry-run"), 0)?;
+    ensure!(said.contains("the target tables were not checked"), "{said}");
     assert_eq!(accounts()?, ["5"]);
     cluster.define(&[alter])?;
     operator.run(&cluster, &merge, 0)?;
+    cluster.define(&[&alter.replace("false", "true")])?;
     assert_eq!(accounts()?, ["1", "5"]);
     cluster.finish()
 }

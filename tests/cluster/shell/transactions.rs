@@ -19,8 +19,8 @@ fn only_conditional_writes_reach_a_conditional_only_table() -> Result<()> {
     let shell = |text: &str| succeed(&["shell", &host, "--format", "json", "-e", text]);
     for text in ["COPY shop.t FROM STDIN", "INSERT INTO shop.t SELECT * FROM shop.u"] {
         let outcome = format!("{:?}", shell(text));
-        let advice = "first run ALTER TABLE shop.t WITH conditional_only = false";
-        ensure!(outcome.contains(advice), "{outcome}");
+        let advice = "writers, run ALTER TABLE shop.t WITH conditional_only = false";
+        ensure!(outcome.contains(advice) && outcome.contains("to true again"), "{outcome}");
     }
     let create = "BEGIN BATCH CHECK shop.u WHERE k = 1 IF v = 1; \
                   INSERT INTO shop.t (k, v) VALUES (1, 1) IF NOT EXISTS; APPLY BATCH";

@@ -193,9 +193,15 @@ fn report(status: &EraseStatus) -> String {
     let Some(erasure) = status.erasure.as_ref().filter(|_| leftovers.is_empty()) else {
         return leftovers;
     };
+    let others = if erasure.table.is_some() {
+        "other tables, including dropped copies of this one, were not erased: to erase them too, \
+         leave out --table\n"
+    } else {
+        ""
+    };
     format!(
         "erased: no node has a value{} that was deleted, overwritten, expired or dropped before \
-         {}\nbackups and snapshots keep their contents\n",
+         {}\nbackups and snapshots keep their contents\n{others}",
         scope_of(erasure),
         time_of(erasure),
     )

@@ -134,7 +134,8 @@ enum RestoreError {
     #[error(
         "no row was restored, because table {table} accepts only conditional writes, and has rows \
          or tombstones or would get the rows of several tables. Restore under another name with \
-         --into, or first run ALTER TABLE {table} WITH conditional_only = false"
+         --into. Or stop the table's writers, run ALTER TABLE {table} WITH conditional_only = \
+         false, and restore with --merge. Set the option to true again before you start the writers"
     )]
     ConditionalOnly { table: String },
     #[error(

@@ -37,6 +37,9 @@ use crate::copy::{CopyError, prompt};
 /// How often a row is read again because another client has changed it before the write.
 const ROUNDS_MAX: usize = 16;
 
+/// How many of the rows that have changed again are named.
+const NAMED_ROWS_MAX: u64 = 10;
+
 /// How far the clocks of the nodes may differ.
 const SKEW_MS: i64 = 5_000;
 
@@ -80,14 +83,18 @@ pub(super) async fn undo(runner: BulkRunner<'_>, file: &UndoFile) -> Result<Stri
         start: (now(), node_time_ms(session).await?),
         progress: Progress::new(Some(total)),
         tally: RefCell::new(Tally::new("restored")),
+        skipped_keys: RefCell::default(),
         failure: OnceCell::new(),
         is_stopping: Cell::new(false),
     };
     let lines = file.pending()?.take_while(|_| !restorer.is_stopping.get());
     stream::iter(lines).for_each_concurrent(WRITES_MAX, |line| restorer.handle(line)).await;
-    let Restorer { progress, tally, failure, .. } = restorer;
+    let Restorer { progress, tally, skipped_keys, failure, .. } = restorer;
     let took = progress.took();
     drop(progress);
+    for key in skipped_keys.into_inner() {
+        warn(&format!("the row {key} has changed again, and was not restored"));
+    }
     if let Some(error) = failure.into_inner() {
         return Err(error);
     }
@@ -165,6 +172,8 @@ struct Restorer<'a> {
     /// This precedes `tally`, so that the bar is erased before the counts are printed.
     progress: Progress,
     tally: RefCell<Tally>,
+    /// The keys of the first rows that have changed again.
+    skipped_keys: RefCell<Vec<String>>,
     /// The first error, with which the command ends.
     failure: OnceCell<BulkError>,
     is_stopping: Cell<bool>,
@@ -182,6 +191,9 @@ impl Restorer<'_> {
         let mut tally = self.tally.borrow_mut();
         tally.remove(Outcome::Unknown);
         tally.add(outcome);
+        if outcome == Outcome::Edited && tally.count(outcome) <= NAMED_ROWS_MAX {
+            self.skipped_keys.borrow_mut().push(shown_key(self.table, &row.key));
+        }
         self.progress.at(tally.total(), tally.count(Outcome::Applied));
         if outcome == Outcome::Applied {
             (self.runner.on_change)(row.key.into_iter().flatten().collect());

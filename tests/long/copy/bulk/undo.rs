@@ -97,6 +97,7 @@ fn later_edits_and_deletions_stay() -> Result<()> {
         let said = place.fail(&undo)?;
         let counts = ["restored 3 rows", "skipped 1 row that changed again", "left out 1 row"];
         ensure!(counts.iter().all(|count| said.contains(count)), "{mode}: {said}");
+        ensure!(said.contains("the row (1, 2) has changed again"), "{mode}: {said}");
         let wanted = ["0 | name 0 | v", "1 | name 1 | later", "2 | later | v", "4 | name 4 | v"];
         assert_eq!(rows()?, wanted, "{mode}");
         let file = fs::read_to_string(undo.split('\'').nth(1).unwrap_or_default())?;

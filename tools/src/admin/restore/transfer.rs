@@ -42,6 +42,7 @@ impl RestoreArgs {
             if counts.is_empty() && !selection.is_whole() {
                 return Err(RestoreError::Backup("the backup has no such table".to_owned()));
             }
+            note("note: the target tables were not checked, so a restore may still be refused");
             return Ok(self.shown(
                 counts.iter().map(|((keyspace, name), rows)| (format!("{keyspace}.{name}"), *rows)),
             ));
