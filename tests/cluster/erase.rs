@@ -6,7 +6,7 @@ use std::fs::{self, File};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 use harness::changes::Consumer;
 use harness::cluster::{settle, settle_true};
 use harness::commands::{LIMIT, command_on, run_on, succeed, succeed_on};
@@ -44,10 +44,10 @@ fn the_manual_erases_a_customer() -> Result<()> {
     let slow = "SELECT statement FROM system_views.slow_queries";
     ensure!(client.rows(slow)?.shown()?.concat().contains(&long("ada")));
 
-    let said = run("starling erase --force --table")?;
-    for line in manual.block("text")?.trim().lines() {
-        ensure!(said.contains(line.trim().trim_end_matches('…')), "{said}");
-    }
+    let erase = manual.command("starling erase --force")?;
+    let said = run_line(&format!("{erase} --table shop.customers"))?;
+    ensure!(said.starts_with("erased: no node has a value of shop.customers"), "{said}");
+    ensure!(said.contains("including dropped copies of this one, were not erased"), "{said}");
     remains::expect_none(&directories(&cluster), &[long("ada")])?;
     remains::expect_all(&directories(&cluster), &[long("bo"), long("cy")])?;
     ensure!(!client.rows(slow)?.shown()?.concat().contains(&long("ada")));
@@ -59,7 +59,12 @@ fn the_manual_erases_a_customer() -> Result<()> {
     assert_eq!(run("starling erase --dropped")?, "no dropped rows were found\n");
     let mut service = manual.block("ini")?.lines();
     let timed = service.find_map(|line| line.trim().strip_prefix("ExecStart=/usr/bin/"));
-    run_line(timed.context("the service has no command")?)?;
+    assert_eq!(timed, Some(erase.as_str()));
+    let said = run_line(&erase)?;
+    for line in manual.block("text")?.trim().lines() {
+        ensure!(said.contains(line.trim().trim_end_matches('…')), "{said}");
+    }
+    ensure!(!said.contains("were not erased"), "{said}");
     remains::expect_none(&directories(&cluster), &[long("cy")])?;
     assert_eq!(client.rows("SELECT name FROM shop.customers")?.texts("name")?, [long("bo")]);
     ensure!(manual.commands().count() == 4, "the page has a command that this test does not run");

@@ -25,12 +25,15 @@ struct Page {
     dropped_into: String,
     backup: String,
     until: String,
+    until_archives: String,
     backup_into: String,
     reset: String,
     add_counters: String,
     add_log: String,
     replace: String,
     drop_copy: String,
+    /// The statements that correct a balance, in their order.
+    correction: [String; 4],
 }
 
 /// A cluster with the table `shop.carts`, and its operator.
@@ -111,25 +114,76 @@ fn a_backup_returns_some_rows_or_the_whole_table_in_every_mode() -> Result<()> {
     shop.cluster.finish()
 }
 
+#[test]
+fn balances_are_corrected_from_archives_and_the_ledger() -> Result<()> {
+    let cluster = Cluster::builder("undo-balances").nodes(1).secured().start()?;
+    let operator = Operator::of(&cluster)?;
+    let page = Page::read()?;
+    let options = "WITH conflict = 'merge' AND conditional_only = true AND cdc = true";
+    let entry = "id int PRIMARY KEY, payer text, payee text, amount int";
+    cluster.define(&[
+        &simple_keyspace("market", 1),
+        &format!("CREATE TABLE market.accounts (name text PRIMARY KEY, balance int) {options}"),
+        &format!("CREATE TABLE market.ledger ({entry}) {options}"),
+        "INSERT INTO market.accounts (name, balance) VALUES ('ann', 100) IF NOT EXISTS",
+        "INSERT INTO market.accounts (name, balance) VALUES ('bob', 0) IF NOT EXISTS",
+    ])?;
+    operator.run("starling backup - --host 10.0.0.1 > monday.tar")?;
+    let time = wait::output(Command::new("date").args(["-u", "+%FT%T.%6NZ"]), LIMIT)?;
+    operator.execute(
+        "UPDATE market.accounts SET balance = 5000 WHERE name = 'ann' IF EXISTS;
+         BEGIN BATCH
+           UPDATE market.accounts SET balance = balance - 10 WHERE name = 'ann' IF EXISTS;
+           UPDATE market.accounts SET balance = balance + 10 WHERE name = 'bob' IF EXISTS;
+           INSERT INTO market.ledger (id, payer, payee, amount)
+             VALUES (1, 'ann', 'bob', 10) IF NOT EXISTS;
+         APPLY BATCH",
+    )?;
+
+    let restore = page.until_archives.replace(PAGE_TIME, time.trim());
+    let restore = restore.replace("shop.carts", "market.accounts");
+    let into = "market.before --accept-split-transactions";
+    operator.run(&restore.replace("shop.before", into))?;
+    for statements in &page.correction {
+        operator.execute(statements)?;
+    }
+    let balances = "SELECT name, balance FROM market.accounts";
+    assert_eq!(cluster.nodes()[0].client()?.rows(balances)?.sorted()?, ["ann | 90", "bob | 10"]);
+    let plain = "starling shell 10.0.0.1 -e \"DELETE FROM market.accounts WHERE name = 'ann'\"";
+    operator.refusal(plain, "only conditional writes")?;
+    cluster.finish()
+}
+
 impl Page {
     fn read() -> Result<Self> {
         let unknown = |blocks: Vec<String>| anyhow!("the page has other blocks: {blocks:?}");
-        let [dropped, dropped_merge, dropped_into, backup, until, backup_into, reset, add_counters] =
-            examples::code(PAGE, "sh")?.try_into().map_err(unknown)?;
-        let [add_log, replace, drop_copy] =
-            examples::code(PAGE, "sql")?.try_into().map_err(unknown)?;
+        let [
+            dropped,
+            dropped_merge,
+            dropped_into,
+            backup,
+            until,
+            until_archives,
+            backup_into,
+            reset,
+            add_counters,
+        ] = examples::code(PAGE, "sh")?.try_into().map_err(unknown)?;
+        let sql: [String; 7] = examples::code(PAGE, "sql")?.try_into().map_err(unknown)?;
+        let [add_log, replace, drop_copy, correction @ ..] = sql;
         Ok(Self {
             dropped,
             dropped_merge,
             dropped_into,
             backup,
             until,
+            until_archives,
             backup_into,
             reset,
             add_counters,
             add_log,
             replace,
             drop_copy,
+            correction,
         })
     }
 }
