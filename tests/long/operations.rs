@@ -177,7 +177,8 @@ impl Operator {
         self.cql("DELETE FROM app.advised WHERE k = 1")?;
         self.run(1, "starling backup - --host 10.0.0.1 > later.tar")?;
         let source = format!("older.tar --changes later.tar --until {}", time.trim());
-        run(&format!("restore {source} --table app.advised --into app.before"))?;
+        let target = "--table app.advised --into app.before --accept-split-transactions";
+        run(&format!("restore {source} {target}"))?;
         self.expect_rows("app.before")?;
 
         self.cql("DROP TABLE app.advised")?;
