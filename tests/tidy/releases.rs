@@ -33,8 +33,11 @@ const PHRASES: [&str; 7] = [
 ];
 
 /// The pages that may name an earlier release or build. All others describe the current one.
-const HISTORY_PAGES: [&str; 4] = [
+const HISTORY_PAGES: [&str; 6] = [
     "CHANGELOG.md",
+    // These two name the builds whose figures they have.
+    "docs/performance.md",
+    "docs/scaling.md",
     "docs/how-to/recover-from-0.1.5.md",
     "docs/how-to/upgrade.md",
     "docs/internals/upgrades.md",
