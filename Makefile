@@ -12,7 +12,7 @@ SHELL := /bin/bash
 .DELETE_ON_ERROR:
 .PHONY: help playground build shipped package image deny site \
     lint unit cluster reference sim planted fuzz docker-test \
-    bench bench-indexes bench-changes bench-lanes bench-python bench-tail
+    bench bench-indexes bench-changes bench-lanes bench-ceiling bench-python bench-tail
 
 TARGET := $(or $(CARGO_TARGET_DIR),target)
 RUST := $(shell sed -n 's/^channel = "\(.*\)"/\1/p' rust-toolchain.toml)
@@ -113,6 +113,10 @@ bench-indexes bench-python: bench-%: build
 
 bench-changes bench-lanes: bench-%: shipped
 	STARLING=$(abspath $(SHIPPED)) $(BENCH) $*
+
+bench-ceiling: shipped
+	$(call apt,curl linux-perf)
+	tests/benches/ceiling $(SHIPPED)
 
 bench-tail: test-deps shipped
 	TESTED_PROGRAM=$(abspath $(SHIPPED)) $(PROOF) -E 'test(/^tail::/)'

@@ -16,6 +16,7 @@ installed = dpkg-query -W -f='$${db:Status-Status}' $(1) | grep -x installed
 endif
 provided.ca-certificates := test -d /etc/ssl/certs
 provided.iproute2 := command -v ip
+provided.linux-perf := command -v perf
 provided.llvm-$(LLVM) := command -v llvm-profdata-$(LLVM)
 provided.python3-venv := python3 -c 'import ensurepip'
 provided.libclang-dev := test -n "$$(ls -d \
