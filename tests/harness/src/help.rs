@@ -62,7 +62,7 @@ impl Help {
 
     /// Returns the long names of the options, with their dashes.
     pub fn long_options(&self) -> impl Iterator<Item = &str> {
-        let words = self.items.iter().flat_map(|item| item.syntax.split(' '));
+        let words = self.items.iter().flat_map(|item| item.syntax.split([' ', '[']));
         words.filter(|word| word.starts_with("--"))
     }
 
